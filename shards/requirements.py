@@ -1,4 +1,4 @@
-"""Checks for what nodes and some tools need, but clients do not: RocksDB and Linux."""
+"""Checks for RocksDB and Linux, which nodes and some tools need but clients do not."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from importlib.util import find_spec
 
 
 def require_rocksdb() -> None:
-    """Raises ModuleNotFoundError with the remedy if rocksdict is missing.
+    """Raises ModuleNotFoundError, with advice on how to install it, if the package rocksdict is missing.
 
     Importing the store calls this. So does a process that starts nodes without importing the store itself.
     """
@@ -21,6 +21,7 @@ def require_rocksdb() -> None:
 
 
 def require_linux(what: str) -> None:
-    """Raises OSError on other systems. ``what`` is the subject of its message."""
+    """Raises OSError unless the system is Linux. ``what`` names the feature that needs Linux, for the error
+    message."""
     if sys.platform != "linux":
         raise OSError(f"{what} needs Linux, not {sys.platform}; run it on a Linux host or in a container")

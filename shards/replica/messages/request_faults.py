@@ -1,7 +1,8 @@
-"""Unexpected errors in single requests: they are answered and logged, and the engine goes on.
+"""Handles unexpected errors in single requests: the node logs the error, answers the client and keeps
+running.
 
-Requests only read the state of replicas, and hand over records to log. Errors in consensus, in the store and
-in applying entries still end the node, since its state might be inconsistent then.
+Requests only read the state of replicas, and submit records for the Raft log. Errors in consensus, in the
+store and in applying entries still stop the node, since its state might be inconsistent then.
 """
 
 from __future__ import annotations

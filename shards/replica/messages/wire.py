@@ -30,7 +30,7 @@ class PeerFrameKind:
     use the same codes."""
 
     HELLO: Final = 1
-    """The first frame of the node that has dialled."""
+    """The first frame on a connection, sent by the node that opened it."""
     WELCOME: Final = 2
     """The reply to HELLO."""
     REFUSED: Final = 3
@@ -54,8 +54,8 @@ class PeerFrameKind:
     """Asks the receiver to acknowledge all earlier frames with a RECEIPT, for flow control; see
     ``window.py``. It has no payload."""
     RECEIPT: Final = 11
-    """Everything before the oldest unanswered MARK has arrived. The payload is the shortest round trip that
-    the sender knows, in µs, as a u64; 0 if it knows none."""
+    """Acknowledges that all frames before the oldest unanswered MARK have arrived. The payload is the
+    shortest round-trip time that the sender knows, in µs, as a u64; 0 if it knows none."""
 
 
 class SectionKind:
@@ -79,16 +79,17 @@ class SectionKind:
     READ_ASK: Final = 16
     """A follower asks its leader for a read index, for its own reads."""
     READ_REPLY: Final = 17
-    """The reply: the commit index of a ReadIndex round that began after the request."""
+    """The reply to a READ_ASK: the commit index of a ReadIndex round that began after the request."""
     ADMIN: Final = 18
     """An administrator's request, forwarded to the node that leads its group: [number, operation, group,
     arguments…]."""
     ADMIN_REPLY: Final = 19
     """The reply to an ADMIN: [number, code, text, encoded value]. A large value comes in pieces."""
     REPORT_ASK: Final = 20
-    """The leader of group 0 asks for a REPORT. Both are sent only from feature level 2 on."""
+    """A request for a REPORT, sent by the leader of group 0. REPORT_ASK and REPORT are sent only from feature
+    level 2 on."""
     REPORT: Final = 21
-    """The groups that a node leads, see :mod:`quorate.shards.engine.balancing.reports`."""
+    """Lists the groups that the sending node leads; see :mod:`quorate.shards.engine.balancing.reports`."""
     TRACES: Final = 22
     """The trace contexts of the forwarded request that follows. It is sent only to nodes that support feature
     level 4."""
@@ -97,18 +98,21 @@ class SectionKind:
     the connection has closed or its rights have changed. It is sent only to nodes that support feature level
     5."""
     OBSTACLE: Final = 24
-    """Follows a REPORT in a cluster with ``groups = "auto"``: why the number of groups should not double
-    now."""
+    """Gives a reason why the number of groups should not double now. It follows a REPORT in a cluster with
+    ``groups = "auto"``."""
     DELAYS: Final = 25
-    """A node's waits for its disk and CPU, see ``shards/engine/balancing/delays.py``. From level 13 on."""
+    """Reports how long a node waits for its disk and CPU; see ``shards/engine/balancing/delays.py``. It is
+    sent only from feature level 13 on."""
     ROOM: Final = 26
-    """Release 1.0 sends it after a REPORT. It is ignored, since it tells no sizes."""
+    """An obsolete report of free disk space, which release 1.0 sends after a REPORT. The receiver ignores it,
+    because it contains no sizes."""
     SPACE_REQUEST: Final = 27
-    """Asks for room for a copy. ``shards/engine/copying/wire.py`` has this section and the next two."""
+    """Asks for disk space for a copy of a group's data. This section, GRANT and SPARE are encoded in
+    ``shards/engine/copying/wire.py``."""
     GRANT: Final = 28
     """The answer to a SPACE_REQUEST."""
     SPARE: Final = 29
-    """Follows a REPORT: the room on the node's disk."""
+    """Reports the free space on the sender's disk. It follows a REPORT."""
 
 
 SECTION_HEADER: Final = struct.Struct(">BI")
@@ -162,7 +166,7 @@ def sections(payload: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def section_end(payload: bytes, at: int) -> int:
-    """Returns the offset just after the section that begins at the offset ``at`` of a frame's payload. Raises
+    """Returns the offset just after the section that begins at ``offset`` in a frame's payload. Raises
     :class:`ProtocolError` if the section is truncated."""
     begin = at + SECTION_HEADER_BYTES
     if begin > len(payload):
@@ -280,7 +284,7 @@ def decode_raft(payload: bytes) -> tuple[GroupId, Message]:
 
 
 def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
-    """Decodes the consensus message in ``data[at:end]`` without copying that slice, and returns (group,
+    """Decodes the consensus message in ``data[start:end]`` without copying that slice, and returns (group,
     message). Raises :class:`ProtocolError` if the message or one of its log entries is malformed."""
     if end - at < RAFT_BYTES:
         raise ProtocolError(f"a Raft message of {end - at} bytes is too short")
@@ -301,7 +305,7 @@ def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
 
 
 def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
-    """Decodes the consensus message at the offset ``at``, which the caller has validated, and attaches
+    """Decodes the consensus message at ``offset``, which the caller has validated, and attaches
     ``entries``. The fields' offsets follow the struct ``_RAFT``."""
     return Message(
         data[at + _KIND_AT],

@@ -4,8 +4,8 @@
 - ``records.py``: the records that change it
 - ``machine.py``: the replicated state machine that applies them
 - ``known_cluster.py``: the state as a node knows it
-- ``placement.py``: by that state, which replicas belong on the node, and where the others are
-- ``seals.py``: which source of users' state machines is deployed
-- ``levels.py``: the feature levels that nodes know
-- ``access.py``, ``quotas.py``, ``node_labels.py``: the parts for users, quotas and nodes
+- ``placement.py``: which replicas that state assigns to this node, and where the other replicas are
+- ``seals.py``: which source code is deployed for each user-defined state machine
+- ``levels.py``: the feature levels that nodes support
+- ``access.py``, ``quotas.py``, ``node_labels.py``: access control, quotas and the labels of nodes
 """

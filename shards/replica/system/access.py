@@ -89,7 +89,7 @@ class Token(NamedTuple):
     hash: str
     """The argon2id hash of the secret part, with its parameters."""
     created_s: int
-    """The time of its creation, in seconds since 1970."""
+    """The token's creation time, in seconds since 1970."""
     note: str = ""
     """A free-form comment on the token."""
 
@@ -97,7 +97,7 @@ class Token(NamedTuple):
 EXPIRY: Final = "token-expires-"
 """The cluster setting ``token-expires-<token id>`` holds the time at which the token expires, in seconds
 since 1970. Each node refuses the token from then on by its own clock, which may be wrong. So an expired token
-stays until an administrator revokes it."""
+stays stored until an administrator revokes it."""
 
 
 def expiries(settings: Mapping[str, Any]) -> dict[str, int]:
@@ -122,7 +122,8 @@ class Access(NamedTuple):
     they are revoked."""
 
     def has_expired(self, token: str, now_s: float) -> bool:
-        """Whether the token with this id has expired, by a clock that shows ``now_s``."""
+        """Whether the token with the id ``token`` has expired at the time ``now_s``, in seconds since
+        1970."""
         at = self.expires.get(token)
         return at is not None and at <= now_s
 
@@ -146,7 +147,8 @@ NO_ACCESS: Final = Access(False, {}, {}, {})
 
 
 def digest_of(access: Access) -> bytes:
-    """A hash that is equal at two nodes if they know the same users, roles and tokens."""
+    """Returns a hash of the access control state. Two nodes get the same hash if they know the same users,
+    roles and tokens."""
     known = [access.is_on, *(sorted(table.items()) for table in (access.users, access.roles, access.expires))]
     return sha256(repr([known, sorted(access.tokens)]).encode()).digest()
 
@@ -170,7 +172,7 @@ class AccessKind:
     """The kinds of rows in group 0's table for access control. Never renumber them."""
 
     SWITCH: Final = 0
-    """The row that enables access control by its existence. There is at most one such row, and its name is
+    """The row whose existence enables access control. There is at most one such row, and its name is
     empty."""
     USER: Final = 1
     ROLE: Final = 2

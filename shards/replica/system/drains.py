@@ -1,4 +1,5 @@
-"""Tells which nodes are drained: they keep their replicas and vote, but lead only if no other node can.
+"""Determines which nodes are drained. A drained node keeps its replicas and votes, but leads a group only if
+no other node can.
 
 An administrator may drain any number of hosts. The balancer drains at most one host, if that host is slow.
 Both settings name nodes by id, so a node that replaces a drained one under the same name is not drained.
@@ -22,7 +23,7 @@ class SlowMark(NamedTuple):
     other node can. It is stored in the cluster setting ``slow``."""
 
     node: int = 0
-    """The node whose host is drained for being slow; 0: none."""
+    """A node on the host that is drained for being slow; 0 if no host is."""
     times: int = 0
     """How often the balancer has drained a host lately."""
 
@@ -55,7 +56,7 @@ def drained_nodes(state: ClusterState | None) -> dict[NodeId, str]:
 
 
 def preferred_leader(placed: tuple[PlacedReplica, ...], drained: Container[NodeId]) -> NodeId:
-    """Returns the node that should lead a group whose replicas are ``placed``. That is the node of the first
+    """Returns the node that should lead a group with the given ``placed``. That is the node of the first
     voter that is not in ``drained``, the nodes that should not lead. If all voters are drained, it is the
     node of the first replica."""
     for replica in placed:

@@ -1,4 +1,5 @@
-"""Tells which nodes share a host. ``serve --processes`` calls them ``n1``, ``n1+2``, ``n1+3`` and so on.
+"""Determines which nodes share a host. ``serve --processes`` names a host's nodes ``n1``, ``n1+2``, ``n1+3``
+and so on.
 
 The node names that users choose cannot contain ``+``. So a node's name identifies its host from the node's
 admission on, and that host never changes.
@@ -11,12 +12,13 @@ from typing import Final
 from quorate.shards.replica.system.state import ClusterState, Member
 
 NAME_TAKEN: Final = "was lost, and a new node has taken its name"
-"""The last words of the message with which the cluster refuses a replaced node. Never change them: data
+"""The end of the message with which the cluster refuses a replaced node. Never change this text: data
 directories store the message, and all releases send it."""
 ZONE: Final = "zone"
 """The node label that names a node's zone. The replicas of a group are spread over different zones."""
 KUBERNETES_HOST: Final = "kubernetes-host"
-"""The label that names the host of a node's pod. Pods move, so it does not affect the placement."""
+"""The label that names the host of a node's pod. Pods move between hosts, so this label does not affect where
+replicas are placed."""
 
 
 def host_of_node(name: str) -> str:

@@ -22,7 +22,7 @@ from quorate.shards.replica.system.records import state_query
 from quorate.shards.replica.system.state import ClusterState
 
 LEVEL_UNKNOWN: Final = 0
-"""Stands for the level until all initial members have connected to this node."""
+"""A placeholder for the feature level until all initial members have connected to this node."""
 _FIRST_EPOCH: Final = 1
 
 
@@ -38,11 +38,11 @@ class InitialCluster(NamedTuple):
     together: bool = False
     """Whether one node should lead all groups, instead of an even share for each."""
     level: int = LEVEL_MIN
-    """The highest feature level that all nodes know, or ``LEVEL_UNKNOWN``."""
+    """The highest feature level that all nodes support, or ``LEVEL_UNKNOWN``."""
     ordering: str = RAFT
     grows: bool = False
-    """Whether the number of groups doubles as nodes join. If so, the cluster starts with the ``groups`` of
-    its first leader."""
+    """Whether the number of groups doubles as nodes join. If so, the cluster starts with the number of groups
+    that its first leader has in ``groups``."""
 
 
 class MissingReplica(NamedTuple):
@@ -66,7 +66,7 @@ def machines_of(group: GroupId) -> Mapping[int, Machine]:
 
 
 class Placement:
-    """Tells from the cluster's state which replicas belong on this node, and on which nodes the other
+    """Determines from the cluster's state which replicas belong on this node, and on which nodes the other
     replicas are."""
 
     __slots__ = (
@@ -84,16 +84,18 @@ class Placement:
         self.node: Final = node
         self._cluster: Final = cluster
         self._system_nodes: dict[ReplicaId, NodeId] = {}
-        """The nodes of group 0's replicas, until this node has the cluster's state."""
+        """The node of each replica of group 0. It is used only until this node has the cluster's state."""
         self._machine = SystemMachine()
         """The state machine of this node's replica of group 0."""
         self._machines: Final = machines()
         """The state machines of the data groups. They keep no state, so the groups share them."""
         self.changed: frozenset[GroupId] | None = None
-        """The groups whose placement may have changed by the last :meth:`refresh`; None: any."""
+        """The groups whose placement may have changed in the last :meth:`refresh`; None if any group may have
+        changed."""
         self._revision = -1
         self._slots: dict[GroupId, list[int]] = {}
-        """The slots that each group got at bootstrap, while replicas are being created."""
+        """The slots that each group got at bootstrap. They are cached here while replicas are being
+        created."""
 
     def form(self, initial: InitialCluster) -> StoredReplica:
         """For a node that bootstraps a cluster: returns the initial state of its replica of group 0, in which
@@ -138,7 +140,7 @@ class Placement:
         return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)
 
     def nodes_of(self, group: GroupId) -> dict[ReplicaId, NodeId]:
-        """The nodes of the group's replicas, as far as known."""
+        """Returns the node of each of the group's replicas; empty if this node does not know them yet."""
         state = self._cluster.state
         if state is not None and group in state.placements:
             return {placed.replica: placed.node for placed in state.placements[group]}

@@ -1,6 +1,6 @@
 """Quotas of namespaces, as settings in group 0.
 
-Nodes of an older release in a cluster of the same level know only the settings ``quota-`` and
+Nodes of an older release, even at the same feature level, know only the settings ``quota-`` and
 ``over-quota-``, for keys. They ignore the others.
 """
 
@@ -20,7 +20,8 @@ _OVER: Final = "over-quota-"
 """The setting ``over-quota-<namespace>`` exists while the namespace has reached its quota of keys. It holds
 the ids of the namespace's primitives, at most :data:`IDS_A_RECORD`."""
 _LIMITS: Final = "limits-"
-"""The setting ``limits-<namespace>`` holds the namespace's quotas other than that of keys, by kind."""
+"""The setting ``limits-<namespace>`` holds all of the namespace's quotas except the key quota, by kind of
+resource."""
 _REACHED: Final = "reached-"
 """The setting ``reached-<namespace>`` holds the measured usage for each kind of quota that the namespace has
 reached."""
@@ -30,11 +31,11 @@ namespace that has reached a quota. The ids are split up to limit the size of ea
 _RESERVE: Final = "reserve-"
 """The setting ``reserve-<namespace>`` exists while the namespace has reached a quota of keys or bytes.
 Clients that connect with ``quota_reserve``, such as consumers of queues, may exceed such a quota. For each
-kind, the setting holds the usage at which they are refused too, or 0 until the usage was counted a second
-time."""
+kind, the setting holds the usage at which these clients are refused too, or 0 until the usage has been
+measured a second time."""
 _ALL: Final = (_QUOTA, _OVER, _LIMITS, _REACHED, _IDS, _RESERVE)
 IDS_A_RECORD: Final = 1200
-"""The most ids of primitives in one setting, because a record's arguments are limited to 16 KiB."""
+"""The maximum number of primitive ids in one setting, because a record's arguments are limited to 16 KiB."""
 _ID_BYTES: Final = 10
 
 
@@ -50,10 +51,11 @@ class Kind:
 
 KINDS: Final = (Kind.KEYS, Kind.BYTES, Kind.WAITING, Kind.WATCHES)
 STORING: Final = (Kind.KEYS, Kind.BYTES)
-"""The quotas that stop calls which may store something."""
+"""The kinds of quota that, once reached, block calls that may store data."""
 AGE: Final = "age_s"
 STALE: Final = "stale"
-"""Beside the kinds, a namespace's usage has the age of its oldest part, and 1 if that is too old."""
+"""``AGE`` and ``STALE`` are extra keys in a namespace's usage, next to the quota kinds. ``AGE`` maps to the
+age of the oldest measurement in the usage, and ``STALE`` to 1 if that measurement is too old."""
 MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `compact`)"
 REMEDIES: Final[Mapping[str, str]] = {
     Kind.KEYS: "remove some",
@@ -172,7 +174,8 @@ def reached(settings: Mapping[str, Any]) -> dict[str, dict[str, int]]:
     by_namespace: dict[str, dict[str, int]] = {}
     for name, value in settings.items():
         if name.startswith(_REACHED):
-            # A leader of group 0 with an older release changes only the setting for keys.
+            # A group 0 leader of an older release updates only the ``over-quota-`` setting, so that setting
+            # decides whether the key quota is reached.
             namespace = name.removeprefix(_REACHED)
             is_over = _OVER + namespace in settings
             used = {kind: usage for kind, usage in value.items() if kind != Kind.KEYS or is_over}
@@ -236,7 +239,8 @@ def refusal(
     the recorded usage of the resources whose quotas were reached."""
     for kind in kinds:
         limit, has = limits.get(kind), used.get(kind)
-        if limit is None or has is None or 0 < has < limit:  # The quota was raised since.
+        # A recorded usage below the limit means that the quota has been raised.
+        if limit is None or has is None or 0 < has < limit:
             continue
         argument = namespace or "''"
         state = f"it has {has}" if has else "it has no room"

@@ -1,7 +1,7 @@
 """The cluster's election timeout and heartbeat interval, as a setting in group 0.
 
-They affect no guarantee, only how soon a lost leader is replaced. So nodes may use different values during a
-change, and nodes of older releases keep the defaults.
+These values affect no safety guarantee, only how soon a lost leader is replaced. So nodes may use different
+values during a change, and nodes of older releases keep the defaults.
 """
 
 from __future__ import annotations

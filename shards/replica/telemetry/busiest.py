@@ -18,10 +18,10 @@ from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 WINDOW_US: Final = 10_000_000
 """The length of a counting window. Reports cover the current window and the previous one."""
 ROUNDS: Final = 8
-"""One call is sampled in this many rounds."""
+"""One call is sampled once in this many rounds of the engine's loop."""
 KINDS_MAX: Final = 10_000
-"""The most combinations of primitive, key and client that one window counts. Further combinations are
-ignored."""
+"""The maximum number of combinations of primitive, key and client that one window counts. Further
+combinations are ignored."""
 
 
 class Sampled(NamedTuple):
@@ -32,7 +32,7 @@ class Sampled(NamedTuple):
     type: int
     primitive: PrimitiveId
     key: bytes
-    """The key of a map or the like; empty: the call has none."""
+    """The key that the call addresses, such as a map's key; empty if the call has no key."""
     session: bytes
     """The client's session; empty for queries."""
     connection: int
@@ -115,7 +115,7 @@ def _key(type_: int, op: int, args: Sequence[Any], *, is_query: bool) -> bytes:
     if the operation is unknown."""
     try:
         operation = query(type_, op) if is_query else command(type_, op)
-    except Refused:  # Another release has logged it.
+    except Refused:  # A node with a different release logged an operation that this one does not know.
         return b""
     for at, argument in enumerate((*operation.arguments, *operation.each)):
         if at < len(args) and (argument is WANTED_KEY or isinstance(argument, Key)):

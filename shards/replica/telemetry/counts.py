@@ -1,6 +1,6 @@
 """The counters and timings of a node.
 
-The counts are plain integers. The metrics are made from them when an operator asks. The clock is read once
+The counts are plain integers. The metrics are computed from them on request. The clock is read once
 for all calls that are answered together.
 """
 
@@ -32,7 +32,8 @@ from quorate.shards.replica.telemetry.slow_calls import NEVER_US, SlowCalls, com
 from quorate.shards.replica.telemetry.traces import Traces, trace_id
 
 CODES: Final = 256
-BOUNDS_US: Final[Sequence[int]] = (  # Compiled code would build a plain tuple anew for each use.
+# Typed as Sequence, because compiled code would rebuild a plain tuple on each use.
+BOUNDS_US: Final[Sequence[int]] = (
     250,
     500,
     1000,
@@ -144,23 +145,24 @@ class Counts:
         """The latest run of answered queries. The next query is added to it if it has the same group, type
         and arrival time."""
         self._bucket, self._above_us, self._up_to_us = 0, -1, BOUNDS_US[0]
-        """The bucket of the last duration, and its bounds: the next one mostly belongs there, too."""
+        """The bucket of the last duration, and that bucket's bounds. They are cached because the next
+        duration usually falls into the same bucket."""
         self._settled = 0
         self.busiest: Final = Busiest()
         self.traces: Final = Traces()
         self.slow: Final = SlowCalls(slow_ms)
         self.round_us = 0
-        """When the present round began. The engine sets it."""
+        """The time at which the engine's current round began. The engine sets it."""
         self.commands: Final[dict[int, CallCounts]] = {}
-        """By type: the commands that this node took as a leader, and applied."""
+        """Counts of the commands that this node proposed as a leader and then applied, by primitive type."""
         self.queries: Final[dict[int, CallCounts]] = {}
-        """By type: the queries that this node answered."""
+        """Counts of the queries that this node answered, by primitive type."""
         self.refused: Final = [0] * CODES
-        """By code: the refusals that this node's own clients got."""
+        """The number of refusals that this node's own clients got, indexed by result code."""
         self.entries = 0
-        """Log entries applied here."""
+        """The number of log entries that this node has applied."""
         self.elected = 0
-        """How often a group's replica here became its leader."""
+        """The number of elections that this node's replicas have won."""
         self.leaderships_lost = 0
         self.won: Final[set[GroupId]] = set()
         """The groups in which this node has won an election since the dashboards' event history last recorded
@@ -187,8 +189,8 @@ class Counts:
             elif isinstance(record, (Register, TakeOver, EndSession)):
                 type_ = Type.SESSION
             else:
-                continue  # The node's own records.
-            if type_ != last_type or counts is None:  # An entry mostly has commands of one type.
+                continue  # Skip the node's internal records: they are not client calls.
+            if type_ != last_type or counts is None:  # An entry usually has commands of one type.
                 if counts is not None:
                     self._applied.append((group, entry, counts, total))
                 last_type, total = type_, 0

@@ -1,6 +1,6 @@
-"""A node's last minutes, for the dashboards: its events, and its load in each second.
+"""A node's history of the last few minutes, for the dashboards: its events, and its load in each second.
 
-It is in memory only, and has no name, key or value of users.
+The history is kept only in memory, and contains none of the users' primitive names, keys or values.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Happening(NamedTuple):
     or a slow call."""
 
     number: int
-    """The event's serial number in the journal, counted since the node started."""
+    """The event's serial number, counted since the node started."""
     at_ms: int
     kind: str
     fields: Mapping[str, Any]
@@ -159,7 +159,8 @@ class Journal:
             self.add(now_ms, "paused" if paused else "resumed")
 
     def _compare_chores(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
-        """Adds events for drains, for nodes that stay down, and for the start and end of a doubling."""
+        """Adds events for drains, for nodes that stay down, and for the start and end of a doubling of the
+        number of groups."""
         old, new = before.settings, state.settings
         if old is new:
             return
@@ -176,7 +177,7 @@ class Journal:
             self.add(now_ms, "slots even")
 
     def _compare_replicas(self, now_ms: int, before: ClusterState, state: ClusterState) -> None:
-        """Adds an event for each node that begins to get replicas, or has given some up."""
+        """Adds an event for each node that has been assigned new replicas, or has had replicas removed."""
         if before.placements is state.placements:
             return
         changes: dict[tuple[str, NodeId], list[int]] = {}

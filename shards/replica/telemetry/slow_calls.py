@@ -1,4 +1,4 @@
-"""Notes calls that take long, for the log."""
+"""Collects slow calls for the node's log."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from quorate.shards.replica.interfaces.requests import ProposedEntry
 
 WINDOW_US: Final = 10_000_000
 NOTED_MAX: Final = 10
-"""The most lines about slow calls that are logged in each ``WINDOW_US``. Further slow calls are only
-counted."""
+"""The maximum number of lines about slow calls that are logged in each ``WINDOW_US``. Further slow calls are
+only counted."""
 NEVER_US: Final = 1 << 61  # Compiled code compares larger integers slowly.
 _NONE: Final[Sequence[dict[str, Any]]] = ()
 
@@ -29,7 +29,7 @@ class SlowCalls:
         """A call counts as slow if it takes ``slow_ms`` or longer. With 0, no call counts as slow."""
         self.limit_us: Final = slow_ms * 1000 if slow_ms else NEVER_US
         self.count = 0
-        """Slow calls since the start."""
+        """The number of slow calls since the node started."""
         self._lines: list[dict[str, Any]] = []
         self._noted = 0
         """How many lines were logged in the current window of the rate limit."""
@@ -58,7 +58,7 @@ class SlowCalls:
         origins = entry.origins
         calls = [record for at, record in enumerate(entry.records) if origins[at].node]
         if not calls:
-            return  # The node's own records.
+            return  # The entry has only the node's internal records, and no client calls.
         first, count = calls[0], 0
         for record in calls:
             count += len(record.args) if isinstance(record, CommandBatch) else 1
@@ -135,7 +135,7 @@ def command_name(record: Record) -> str:
 
 
 def query_name(asked: Query) -> str:
-    """The type and the operation of a query, as in ``map get``."""
+    """Returns a query's name for logs and traces: its primitive type and operation, as in ``map get``."""
     return _name(asked.type, asked.op, is_query=True)
 
 
@@ -144,6 +144,6 @@ def _name(type_: int, op: int, *, is_query: bool) -> str:
     ``map put``. Returns only the type's name if this release does not know the operation."""
     try:
         operation = query(type_, op) if is_query else command(type_, op)
-    except Refused:  # A previous leader with another release has logged it.
+    except Refused:  # A previous leader with a different release logged an unknown operation.
         return NAMES.get(type_, str(type_))
     return f"{NAMES[type_]} {operation.name.lower()}"

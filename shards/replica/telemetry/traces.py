@@ -1,8 +1,8 @@
 """Distributed tracing: tracks the calls that clients trace, and collects their timings at this node.
 
-A client announces a traced request before it sends it. Until the request is served, its context stays here.
-Then the node gets a :class:`TracedCall` with all times, of which it makes spans. Without traced calls, this
-costs one check in a round.
+A client announces a traced request before it sends it. This module keeps the trace context until the request
+is served. Then the node gets a :class:`TracedCall` with all timings, and builds spans from it. Without traced
+calls, tracing costs one check per round of the engine.
 """
 
 from __future__ import annotations
@@ -15,12 +15,14 @@ from quorate.router.wire.frames import FrameKind, malformed
 from quorate.shards.replica.interfaces.effects import TracedCall
 
 CONTEXT_BYTES: Final = 25
-"""A trace id of 16 bytes, the id of the client's span of 8 bytes, and the flags of W3C Trace Context."""
+"""The size of an encoded trace context: a 16-byte trace id, the 8-byte id of the client's span, and one byte
+of W3C Trace Context flags."""
 WAITING_MAX: Final = 4096
-"""The most requests whose trace contexts are kept until they are served. Beyond this number the oldest is
-dropped; that request was most likely refused."""
+"""The maximum number of requests whose trace contexts are kept until they are served. Beyond this number the
+oldest is dropped; that request was most likely refused."""
 CONTEXTS_MAX: Final = 64
-"""The most trace contexts that are kept for one request. A batch has one for each of its traced calls."""
+"""The maximum number of trace contexts that are kept for one request. A batch has one for each of its traced
+calls."""
 _TRACE_ID_BYTES: Final = 16
 _NONE: Final[tuple[bytes, ...]] = ()
 

@@ -3,8 +3,10 @@
 - ``mux.py``: dials and accepts connections, one for each pair of nodes. Start reading here.
 - ``link.py``, ``queue.py``: a connection that is up, and its send queue
 - ``greeter.py``, ``pending.py``: the handshake on a new connection, and how many may run at once
-- ``certificates.py``, ``proof.py``: checks the certificates of peers, at first and while they are connected
+- ``certificates.py``, ``proof.py``: checks the certificates of peers, when they connect and while they stay
+  connected
 - ``handshake.py``, ``bootstrap.py``: the rules by which nodes accept each other and form a cluster
-- ``joining.py``, ``membership.py``: how a new node is admitted, and whom nodes accept from then on
+- ``joining.py``, ``membership.py``: how a new node is admitted, and which peers nodes accept once the cluster
+  has formed
 - ``peers.py``: applies these rules, and reports peers to the engine; ``owner.py``: its interface
 """

@@ -1,10 +1,10 @@
-"""The peers that a node must reach after its start, before it says that it is ready. No input or output.
+"""Tracks the peers that a node must reach after it starts, before it reports that it is ready. Does no I/O.
 
 Name servers cache the previous addresses of restarted nodes. Two live nodes may then be unable to connect,
-although both follow a third one. Stopping that one would cost the quorum.
+although both follow the same leader on a third node. Stopping that third node would then cost the quorum.
 
-A dead peer must not keep a node unready. So the node waits only if another peer was connected to all the
-rest, and never for a peer that it has met since its start.
+A dead peer must not keep a node unready. So the node waits only if some peer has reported that it is
+connected to all the other peers. It never waits for a peer that it has been connected to since it started.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from quorate.shards.runtime.process.config import Address
 
 
 def named_peers(name: str, cluster: Mapping[str, Sequence[Address]]) -> set[str]:
-    """The peers that the node ``name`` finds through a name server, except those on its own host."""
+    """Returns the peers that the node ``name`` reaches by a DNS name rather than an IP address, except the
+    peers on its own host."""
     hosts = {peer: addresses[0][0] for peer, addresses in cluster.items()}
     return {peer for peer, host in hosts.items() if host != hosts.get(name) and _is_name(host)}
 
@@ -30,14 +31,16 @@ def _is_name(host: str) -> bool:
 
 
 class AwaitedPeers:
-    """The peers that a node has not met since its start."""
+    """Tracks the peers that a node has not connected to since it started, to decide whether the node is
+    ready."""
 
     def __init__(self, names: set[str]) -> None:
         self._unmet = names
         self._are_alive = False
 
     def met(self, name: str, *, misses_peer: bool) -> None:
-        """Records a new connection. ``misses_peer``: that node lacks a connection to a third one."""
+        """Records that the peer ``name`` has connected. ``misses_peer`` says that this peer lacks a
+        connection to some third node."""
         self._unmet.discard(name)
         self._are_alive = self._are_alive or not misses_peer
 
@@ -47,5 +50,6 @@ class AwaitedPeers:
 
     @property
     def names(self) -> list[str]:
-        """The peers to wait for."""
+        """The names of the peers to wait for. Empty until some peer has reported that it is connected to all
+        the others."""
         return sorted(self._unmet) if self._are_alive else []

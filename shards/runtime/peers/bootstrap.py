@@ -4,7 +4,8 @@ Every node of ``--cluster`` begins with a new store, which has a random id. A no
 all listed nodes records them durably as the *founding set*, and announces it. The cluster forms when all
 nodes have announced the same set, or when a node learns from another one that it has formed.
 
-So a store can be part of one cluster at most: it announces one set only, and a set needs all of its stores.
+So a store can be part of one cluster at most: it announces only one set, and a set forms a cluster only if
+all of its stores announce it.
 
 A store that is not in the set never takes part. This excludes a node whose directory was emptied: if its new
 store voted under the old name, it could undo votes and writes that the old store had acknowledged. Nodes that
@@ -12,7 +13,7 @@ were started with different ``--cluster``, ``--groups``, ``--replicas``, ``--lea
 not form a cluster either.
 
 The protocol and the directory's files call the bootstrap *founding*, and so do the classes here.
-The rules are a state machine without input or output; :class:`FoundingRecord` keeps what must be durable.
+The rules are a state machine without I/O; :class:`FoundingRecord` keeps what must be durable.
 """
 
 from __future__ import annotations
@@ -34,33 +35,34 @@ from quorate.shards.runtime.peers.handshake import decode_items
 
 _NO_ADMISSION: Final = "it can only join as a new node, with --join: see docs/run/change.md#replace-a-node"
 NODES_MAX: Final = 64
-"""Nodes that a statement may list."""
+"""The maximum number of nodes that a peer may list in its bootstrap message, a :class:`Statement`."""
 
 FoundingSet = tuple[tuple[str, bytes], ...]
 """Name and store id of every initial member, ordered by name."""
 
 
 class ListMismatch(Exception):
-    """The store was bootstrapped with other nodes than ``--cluster`` lists now."""
+    """Raised if the store was bootstrapped with different nodes than ``--cluster`` lists now."""
 
 
 class FoundingRecord(Protocol):
-    """The record of the bootstrap in a node's directory."""
+    """The durable bootstrap state that a node keeps in its data directory."""
 
     @property
     def store_id(self) -> bytes:
-        """The store's id, 16 bytes, durable."""
+        """The store's persistent id, 16 bytes long."""
 
     @property
     def founding(self) -> dict[str, bytes] | None:
-        """The recorded founding set: store ids by node name. None if there is none yet."""
+        """The recorded store id of each initial member, by node name. None if they are not recorded yet."""
 
     def record_founding(self, stores: Mapping[str, bytes]) -> None:
-        """Records the founding set, durably. It can never change. Blocks for a sync."""
+        """Durably records the store id of each initial member, by node name. The record can never change
+        afterwards. Blocks until it is synced to disk."""
 
 
 class NodeRecord(FoundingRecord, Protocol):
-    """The directory's record of the node's place in its cluster."""
+    """The durable record of a node's cluster membership, which the node keeps in its data directory."""
 
     @property
     def admission(self) -> bytes | None:
@@ -70,15 +72,17 @@ class NodeRecord(FoundingRecord, Protocol):
         """Records, durably, that the node joined a cluster. Blocks for a sync. Raises ``OSError``."""
 
     def unbind(self) -> None:
-        """Lets another node use the directory, since no cluster has admitted this one. Raises ``OSError``."""
+        """Releases the data directory from this node's name, so that another node can use it. Call it only if
+        no cluster has admitted this node. Raises ``OSError``."""
 
     def mark_removed(self, reason: str) -> None:
         """Records, durably, that the cluster has removed this node, so that the directory never opens again.
         Raises ``OSError``."""
 
     def raise_level(self, level: int) -> None:
-        """Records the cluster's feature level, durably, unless it is known. From then on, programs that do
-        not know the level refuse the directory. Blocks for a sync. Raises ``OSError``."""
+        """Durably records the cluster's feature level, unless it is recorded already. From then on, releases
+        that do not support the level refuse to open the directory. Blocks until it is synced to disk. Raises
+        ``OSError``."""
 
 
 class Started(NamedTuple):
@@ -101,8 +105,8 @@ class Started(NamedTuple):
 
 
 class Statement(NamedTuple):
-    """A node's options and bootstrap state. It sends them to each peer when they connect, and again after
-    every change. The field order is that of the protocol."""
+    """A node's options and bootstrap state. The node sends them to each peer when they connect, and again
+    after every change. The field order is that of the protocol."""
 
     name: str
     store_id: bytes
@@ -112,12 +116,13 @@ class Statement(NamedTuple):
     groups: int
     replicas: int
     founding_set: FoundingSet
-    """Empty until the node has recorded one."""
+    """The name and store id of every initial member. Empty until the node has recorded them."""
     formed: bool
     clients: tuple[tuple[str, str], ...]
     """Names of nodes, and the addresses at which clients reach them, as far as known."""
     age_ms: int
-    """Time since the process started. If two nodes were started differently, the younger one stops."""
+    """Milliseconds since the process started. If two nodes were started with conflicting options, the one
+    that started later stops."""
     together: bool = False
     ordering: str = RAFT
 
@@ -128,11 +133,11 @@ class Compatibility(NamedTuple):
     i_stop: bool
     they_stop: bool
     reason: str
-    """Why they cannot work together; empty if they can."""
+    """The reason why the two nodes cannot work together; empty if they can."""
 
     @property
     def accepted(self) -> bool:
-        """Whether they can work together."""
+        """Whether the two nodes can work together."""
         return not self.reason
 
 
@@ -140,7 +145,7 @@ ACCEPTED: Final = Compatibility(False, False, "")
 
 
 def encode_statement(statement: Statement) -> bytes:
-    """A FOUNDING frame."""
+    """Encodes a node's options and bootstrap state as a FOUNDING frame."""
     further = 2 if statement.ordering != RAFT else int(statement.together)
     return frame(PeerFrameKind.FOUNDING, pack(_listed(statement)[: len(_TYPES) + further]))
 
@@ -150,11 +155,13 @@ def _listed(value: Any) -> Any:
 
 
 _TYPES: Final = [str, bytes, str, str, list, int, int, list, bool, list, int]
-"""Types of a statement's items. ``together`` and ``ordering`` are only sent as far as they are set."""
+"""The types of a statement's required fields. The optional fields ``together`` and ``ordering`` follow, but
+trailing fields with default values are not sent."""
 
 
 def decode_statement(payload: bytes) -> Statement:
-    """The statement in a FOUNDING frame. Raises :class:`ProtocolError`."""
+    """Decodes a peer's options and bootstrap state from the payload of a FOUNDING frame. Raises
+    :class:`ProtocolError` if it is malformed."""
     items = decode_items(payload)
     types = [*_TYPES, bool, str][: max(len(items), len(_TYPES))]
     if [type(item) for item in items] != types:
@@ -180,7 +187,8 @@ def _pairs(rows: list[Any], kind: type) -> tuple[tuple[str, Any], ...]:
 
 
 def compare(mine: Statement, theirs: Statement) -> Compatibility:
-    """Whether two nodes can work together. Both nodes come to the same result, each from its own side."""
+    """Compares the options and bootstrap states of two nodes, and returns whether they can work together.
+    Both nodes come to the same result, each from its own side."""
     if mine.formed and theirs.formed:
         same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
         return ACCEPTED if same else _two_clusters(mine, theirs)
@@ -192,7 +200,8 @@ def compare(mine: Statement, theirs: Statement) -> Compatibility:
         return Compatibility(bool(reason), False, reason)
     difference = _difference(mine, theirs)
     if difference:
-        # A node that has recorded a founding set stays; otherwise the younger one stops.
+        # Decide which node stops. A node that has recorded the initial members' store ids keeps running;
+        # otherwise the node that started later stops.
         i_stop = (bool(mine.founding_set), mine.age_ms, mine.name) < (
             bool(theirs.founding_set),
             theirs.age_ms,
@@ -214,12 +223,13 @@ def _names(founding_set: FoundingSet) -> tuple[str, ...]:
 
 
 def _has_store_of(member: Statement, other: Statement) -> bool:
-    """Whether the founding set of ``member`` has the store of ``other``."""
+    """Whether ``member`` has recorded ``other``, with the same store id, among the initial members."""
     return (other.name, other.store_id) in member.founding_set
 
 
 def _why_outside(other: Statement, member: Statement) -> str:
-    """Why a node that has not formed does not belong to the cluster of ``member``; empty if it does."""
+    """Returns why the node ``other``, which has not finished the bootstrap, does not belong to the cluster
+    that ``member`` has formed. Returns an empty string if it does belong."""
     names = _names(member.founding_set)
     if other.name not in names:
         founders = ", ".join(names)
@@ -244,7 +254,8 @@ def _replaced_store(other: Statement, member: Statement) -> str:
 
 
 def _difference(one: Statement, other: Statement) -> str:
-    """The first option that differs between the two, in a line that is the same on both nodes; else empty."""
+    """Returns a message about the first start option on which two nodes differ; empty if they agree. Both
+    nodes produce the same message."""
     first, second = sorted((one, other))
     for flag, left, right in (
         ("--cluster", _cluster_text(first.cluster), _cluster_text(second.cluster)),
@@ -262,12 +273,12 @@ def _difference(one: Statement, other: Statement) -> str:
 
 
 def groups_text(groups: int) -> str:
-    """The value of ``--groups``."""
+    """Formats a number of groups as the value of ``--groups``."""
     return "auto" if groups == GROUPS_AUTO else str(groups)
 
 
 def leaders_text(together: bool) -> str:
-    """The value of ``--leaders``."""
+    """Returns the value of ``--leaders``: ``together`` or ``spread``."""
     return "together" if together else "spread"
 
 
@@ -281,7 +292,9 @@ def _two_clusters(mine: Statement, theirs: Statement) -> Compatibility:
 
 
 def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
-    """Neither set can form, since each needs the store that has announced the other one."""
+    """Returns the result for two nodes that have recorded different store ids for the initial members: both
+    must stop. Neither list can form a cluster, because each needs the node that has announced the other
+    list."""
     first, second = sorted((mine.name, theirs.name))
     reason = (
         f"{first} and {second} recorded different founding sets, since a node's directory was replaced "
@@ -291,12 +304,13 @@ def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
 
 
 class Founder:
-    """An initial member's part in the bootstrap."""
+    """The bootstrap state of one initial member. It collects the other members' store ids, and decides when
+    the cluster has formed."""
 
     def __init__(self, started: Started, record: FoundingRecord, *, formed: bool) -> None:
-        """``formed``: whether the store has a replica of group 0. Raises :class:`ListMismatch` if the store
-        was set up with other nodes than ``started`` lists, and :class:`StoreDamaged` if its founding set is
-        missing."""
+        """``formed`` says whether the store has a replica of group 0. Raises :class:`ListMismatch` if the
+        store was set up with other nodes than ``started`` lists, and :class:`StoreDamaged` if the cluster has
+        formed but the record of the initial members is missing."""
         self._started: Final = started
         self._record: Final = record
         self._names: Final = tuple(name for name, _ in started.cluster)
@@ -304,15 +318,16 @@ class Founder:
         """Store ids of the connected nodes."""
         self._clients: dict[str, str] = {started.name: started.client_address}
         self._announced: dict[str, FoundingSet] = {}
-        """Founding sets that peers have announced."""
+        """The initial members' names and store ids, as each peer has announced them, by the peer's name."""
         self.levels: Final = {started.name: OWN_LEVELS}
-        """The feature levels that each node knows, of nodes that have connected."""
+        """The feature levels that each node supports, by name, for the nodes that have connected so far."""
         self.formed = formed
         """Whether the cluster has formed, as far as this node knows."""
         self.changes = 0
-        """Counts changes of the statement, after which peers need the new one."""
+        """Increases whenever this node's bootstrap state changes, which means that the peers must be sent the
+        new state."""
         self.cluster_id: Final = b""
-        """Always empty: initial members learn it from group 0."""
+        """Always empty, because initial members learn the cluster's id from group 0."""
         if formed and record.founding is None:
             raise StoreDamaged(f"{started.data} has a replica of group 0, but no record of the founding")
         if record.founding is not None and tuple(sorted(record.founding)) != self._names:
@@ -324,12 +339,13 @@ class Founder:
 
     @property
     def founding_set(self) -> FoundingSet:
-        """The recorded founding set; empty if there is none yet."""
+        """The recorded name and store id of every initial member; empty if they are not recorded yet."""
         stores = self._record.founding
         return () if stores is None else tuple(sorted(stores.items()))
 
     def statement(self, age_ms: int) -> Statement:
-        """This node's current statement, ``age_ms`` after its start."""
+        """Returns this node's current options and bootstrap state, to send to peers. ``age_ms`` is the time
+        since the node started."""
         started = self._started
         return Statement(
             started.name,
@@ -348,11 +364,14 @@ class Founder:
         )
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Whether this node can work with the sender of a statement. Changes nothing."""
+        """Returns whether this node can work with the peer that sent ``theirs``. Does not change any
+        state."""
         return compare(self.statement(age_ms), theirs)
 
     def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Takes the statement of a connected peer. Blocks for a sync if this completes the founding set."""
+        """Processes a connected peer's options and bootstrap state, and returns whether the two nodes can
+        work together. Blocks for a disk sync if this node now knows the store ids of all initial members, and
+        records them."""
         result = self.compare(theirs, age_ms)
         if not result.accepted:
             return result
@@ -362,8 +381,8 @@ class Founder:
         if theirs.founding_set:
             self._announced[theirs.name] = theirs.founding_set
             if not self.founding_set:
-                # The peer has heard from all nodes. Another set could only differ, and then neither would
-                # form.
+                # The peer has heard from all nodes, so adopt its list of store ids. If this node collected a
+                # different list by itself, neither list could form a cluster.
                 self._record_set(dict(theirs.founding_set))
         self._stores[theirs.name] = theirs.store_id
         if theirs.formed:
@@ -372,12 +391,12 @@ class Founder:
         return result
 
     def disconnected(self, name: str) -> None:
-        """A peer's connection is gone. It may return with another store, but its announced set stays
-        valid."""
+        """Forgets the store id of a peer that has disconnected, since the peer may return with another store.
+        The list of initial members that it has announced stays valid."""
         self._stores.pop(name, None)
 
     def founding(self) -> InitialCluster:
-        """The nodes and options of the cluster, once it has formed."""
+        """Returns the nodes and options of the new cluster. Call it only after the cluster has formed."""
         stores = dict(self.founding_set)
         if not self.formed:
             raise InvariantViolation("the cluster has not formed")
@@ -426,7 +445,7 @@ class Founder:
 
 
 class Joined:
-    """The part of :class:`Founder` for a node that joined the cluster after the bootstrap."""
+    """Takes the place of :class:`Founder` on a node that joined the cluster after the bootstrap."""
 
     def __init__(
         self, name: str, store_id: bytes, client_address: str, peer_address: str, cluster_id: bytes
@@ -450,18 +469,20 @@ class Joined:
         )
 
     def statement(self, age_ms: int) -> Statement:
-        """This node's statement, ``age_ms`` after its start."""
+        """Returns this node's addresses and bootstrap state, to send to peers. ``age_ms`` is the time since
+        the node started."""
         return self._statement._replace(age_ms=age_ms)
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Refuses a node that does not know the cluster: only initial members can tell if it belongs."""
+        """Refuses a peer that does not know the cluster's id yet. Only an initial member can decide whether
+        such a peer belongs to the cluster."""
         mine = self._statement.name
         return Compatibility(
             False, False, f"{mine} joined the cluster later and cannot help {theirs.name} to find it"
         )
 
     def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Refuses such a node."""
+        """Refuses a peer that does not know the cluster's id yet, as :meth:`compare` does."""
         return self.compare(theirs, age_ms)
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
@@ -469,4 +490,4 @@ class Joined:
         return NodeId(0)
 
     def disconnected(self, name: str) -> None:
-        """Nothing depends on who is connected."""
+        """Does nothing, because a node that joined later does not track connections for the bootstrap."""

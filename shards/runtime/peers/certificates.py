@@ -1,7 +1,8 @@
 """Checks the certificates of peers: when a connection begins, and for as long as it lasts.
 
-A node probes its peers when its files change, so that both know the certificates now in use (``proof.py``).
-It closes a connection whose certificate is revoked or has lost its CA.
+When a node's TLS files change, it opens a probe connection to each peer, so that both sides see the
+certificates now in use (``proof.py``). The node closes a connection whose certificate is revoked, or whose CA
+is no longer trusted.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ from quorate.shards.runtime.process.faults import keep_running
 
 
 class PeerCertificates:
-    """The TLS sessions of this node's connections to its peers. Without TLS there are none."""
+    """Tracks the TLS sessions of this node's connections to its peers, and closes connections whose
+    certificates are no longer trusted. Without TLS it tracks nothing."""
 
     def __init__(
         self,
@@ -40,21 +42,23 @@ class PeerCertificates:
         connected: Mapping[str, PeerLink],
         probe: Callable[[str], Awaitable[object]],
     ) -> None:
-        """The caller keeps ``connected`` up to date. ``probe`` dials the peer of that name once."""
+        """``connected`` has the peers that are up, and the caller keeps it up to date. ``probe`` takes a
+        peer's name and dials that peer once, for a new TLS handshake."""
         self._audit: Final = audit
         self._lapsed_beats_max: Final = lapsed_beats_max
         self._probe_s: Final = probe_s
         self._connected: Final = connected
         self._probe: Final = probe
         self._secured: Final[dict[SocketLink, TlsSession]] = {}
-        """The TLS connection below each link."""
+        """The TLS session of each connection that uses TLS."""
         self._proofs: Final[dict[SocketLink, Proof]] = {}
-        """For each of them that is up."""
+        """The most recently verified certificate for each TLS connection that is up."""
 
     async def accept(
         self, stream: NetworkStream, host: str, network: Network, credentials: Credentials, timeout_s: float
     ) -> tuple[Transfer, Caller]:
-        """Carries out the TLS handshake of an incoming connection. Raises OSError, and audits a refusal."""
+        """Performs the TLS handshake of an incoming connection. If that fails, records the refusal in the
+        audit log and raises OSError."""
         caller = Caller(host)
 
         def check(certificate: Certificate | None) -> str | None:
@@ -71,7 +75,7 @@ class PeerCertificates:
                 self._audit.note(caller, "connect", AUDITED_PORT, Outcome.REFUSED, plain_reason(error))
             raise
         if isinstance(transfer, TlsTransfer):
-            transfer.session.trust()  # Its certificate is a node's.
+            transfer.session.trust()  # The handshake has verified that the peer has a node's certificate.
         return transfer, caller
 
     def add(self, link: SocketLink, transfer: Transfer) -> None:
@@ -84,17 +88,18 @@ class PeerCertificates:
         return link in self._secured
 
     def link_up(self, link: SocketLink, boot_id: bytes) -> None:
-        """Begins to review the certificate of the process ``boot_id`` at the other end."""
+        """Starts monitoring the peer's certificate on a connection that has come up. ``boot_id`` identifies
+        the peer's process."""
         if link in self._secured:
             self._proofs[link] = Proof(self._secured[link], boot_id)
 
     def forget(self, link: SocketLink) -> None:
-        """Call this when a connection has ended."""
+        """Stops tracking a connection. Call it when the connection has ended."""
         self._secured.pop(link, None)
         self._proofs.pop(link, None)
 
     def drop_revoked(self) -> None:
-        """Closes the connections whose certificates were revoked meanwhile."""
+        """Closes the connections whose certificates have been revoked since their handshake."""
         for link, session in list(self._secured.items()):
             proof = self._proofs.get(link)
             if session.is_revoked or (proof is not None and proof.session.is_revoked):
@@ -102,7 +107,8 @@ class PeerCertificates:
                 link.close()
 
     def review(self, peer: PeerLink, nursery: trio.Nursery) -> None:
-        """Asks a peer for its certificate if that is due, and gives up one that shows no valid one."""
+        """Starts a new TLS handshake with a peer if its certificate must be verified again. Closes the
+        connection if the peer has had no trusted certificate for too long."""
         proof = self._proofs.get(peer.link)
         if proof is None:
             return
@@ -121,14 +127,16 @@ class PeerCertificates:
         proof.is_probing = False
 
     def take_proof(self, probe: SocketLink, theirs: Hello) -> None:
-        """Lets a probe's certificate count for the connection to the same process."""
+        """Applies the certificate that a peer showed on a probe connection to the established connection to
+        the same peer process."""
         peer, session = self._connected.get(theirs.name), self._secured.get(probe)
         proof = None if peer is None else self._proofs.get(peer.link)
         if proof is not None and session is not None and proof.boot_id == theirs.boot_id:
             proof.take(session)
 
     def end_if_revoked(self, name: str, reason: str | None) -> None:
-        """Ends the connection to a peer if a probe has failed because either node is revoked."""
+        """Closes the connection to a peer if a probe has failed because either node's certificate is
+        revoked."""
         if reason in (REVOKED, NODE_REVOKED) and name in self._connected:
             self._distrust(self._connected[name], reason)
 

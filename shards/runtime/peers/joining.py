@@ -1,7 +1,7 @@
-"""How a new node gets into a cluster: it asks members until one has had group 0 admit it.
+"""How a new node joins a cluster: it asks members in turn until one of them gets group 0 to admit it.
 
-:func:`ask_to_join` is the new node's part, and ``Peers.admit`` that of the member. The exchange may be
-repeated at any time: a store that the cluster knows gets the same ids again.
+:func:`ask_to_join` is the new node's part, and ``Peers.admit`` that of the member. The exchange is
+idempotent: a store that the cluster knows gets the same ids again.
 """
 
 from __future__ import annotations
@@ -46,9 +46,10 @@ CONNECT_S: Final = 2.0
 PAUSE_S_MAX: Final = 1.0
 RETRY_S: Final = 0.1
 _OLDER_RELEASE: Final = "unknown purpose"
-"""In the refusal of a release that cannot admit nodes."""
+"""This text appears in the refusal from a release that is too old to admit nodes."""
 Request = Callable[[Hello], JoinRequest]
-"""Builds the request for the member that has sent this greeting. May raise :class:`StartError`."""
+"""A function that builds the join request for a member, given that member's WELCOME. It may raise
+:class:`StartError`."""
 Met = Callable[[Hello, Address], object]
 
 
@@ -63,9 +64,11 @@ async def ask_to_join(
     credentials: Credentials | None = None,
     met: Met = lambda theirs, address: None,
 ) -> Admission | None:
-    """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
-    None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if
-    it has removed it. ``met`` gets the greeting of each member that answers, even if it has no leader."""
+    """Asks the ``members`` in turn to admit this node, and returns the admission. With ``insist``, it retries
+    until a member admits or refuses the node; otherwise it returns None if none does. Raises
+    :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if the cluster has removed
+    the node. ``met`` is called with the WELCOME of each member that answers, even if that member knows no
+    leader."""
     pauses = Pauses(RETRY_S, PAUSE_S_MAX)
     logged: set[str] = set()
     while True:
@@ -95,7 +98,8 @@ async def _ask(
     credentials: Credentials | None,
     met: Met,
 ) -> Admission | Refusal:
-    """Asks one member. Returns its reply, or why there is none."""
+    """Asks one member to admit this node. Returns the admission or the member's refusal. If the member does
+    not answer, returns a refusal that says why."""
     reply: Admission | Refusal = Refusal(RefusalCode.DISCONNECT, NO_ANSWER)
     found = None
     with trio.move_on_after(CONNECT_S + (HANDSHAKE_S if credentials else 0)):

@@ -20,12 +20,13 @@ from quorate.shards.runtime.peers.window import Window
 _PING: Final = frame(PeerFrameKind.PING, b"")
 _RECEIPT_BYTES: Final = 8
 _QUIET_BYTES: Final = 16 << 10
-"""A connection that carries less in a beat has nothing waiting in its link."""
+"""A connection that carries fewer bytes than this between two keepalive ticks counts as idle: no data is
+queued in its network buffers."""
 _MEASURE_BEATS: Final = 10
 
 
 class Pieces:
-    """The sections of which only some pieces have arrived."""
+    """Reassembles the large sections (messages between nodes) that a peer sends in several PIECE frames."""
 
     __slots__ = ("_bytes", "_sections")
 
@@ -34,12 +35,14 @@ class Pieces:
         self._bytes = 0
 
     def add(self, payload: bytes) -> bytes | None:
-        """Takes a PIECE frame, and returns the section that it completes. Raises :class:`ProtocolError`."""
+        """Adds the payload of a PIECE frame. Returns the whole section if this was its last piece, otherwise
+        None. Raises :class:`ProtocolError` if the piece is malformed or a size limit is exceeded."""
         size = len(payload) - PIECE_HEADER.size
         if size <= 0:
             raise ProtocolError("a PIECE is cut off")
         lane, is_last = PIECE_HEADER.unpack_from(payload)
-        if not is_last and size < TURN_BYTES_MIN:  # This bounds the number of sections.
+        # The minimum size bounds the number of unfinished sections.
+        if not is_last and size < TURN_BYTES_MIN:
             raise ProtocolError(f"a PIECE of only {size} bytes does not end its section")
         section = self._sections.setdefault(lane, bytearray())
         section.extend(memoryview(payload)[PIECE_HEADER.size :])
@@ -54,7 +57,7 @@ class Pieces:
 
 
 class PeerLink:
-    """A connection that is up."""
+    """An established connection to a peer, with its send queue and its keepalive state."""
 
     __slots__ = (
         "_carried_bytes",
@@ -75,8 +78,9 @@ class PeerLink:
     def __init__(
         self, name: str, link: SocketLink, congested: Callable[[str, bool], object], *, is_paced: bool = False
     ) -> None:
-        """``congested`` is called with the name when too many answers wait, and when few are left.
-        ``is_paced``: whether the peer has the feature ``PACING``."""
+        """``congested`` is called with the peer's name and True when too many answers are queued for the
+        peer, and with False when the queue has drained. ``is_paced`` says whether the peer supports flow
+        control, the feature ``PACING``."""
         self._congested: Final = congested
         self._is_congested = False
         self.name: Final = name
@@ -84,29 +88,31 @@ class PeerLink:
         self.queue: Final = PeerQueue(link, Window(trio.current_time) if is_paced else None)
         self.pieces: Final = Pieces()
         self.backlog = trio.Event()
-        """Set when the queue waits for the socket."""
+        """An event that is set when the send queue is waiting for the socket to accept more data."""
         self.ended = ""
-        """Why this node closes the connection; empty while it does not."""
+        """The reason why the connection is being closed; empty while it is open."""
         self.received_bytes = 0
         self._carried_bytes = 0
         self._measures_in = 0
-        """Beats until the round trip is measured again."""
+        """The number of keepalive ticks until the round-trip time is measured again."""
         self.sends = 0
         self.silent_beats = 0
 
     def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
-        """Sends one round's sections. Queues those that the connection cannot take yet."""
+        """Sends the sections (encoded messages) of one engine round, given as (priority, data). Queues the
+        sections that the connection cannot take yet."""
         self.queue.put(sections)
         self._check_queue()
 
     def marked(self) -> None:
-        """Answers a MARK."""
+        """Answers the peer's MARK frame with a RECEIPT, which acknowledges all earlier frames."""
         window = self.queue.window
         round_trip_us = 0 if window is None else window.round_trip_us
         self.link.send(frame(PeerFrameKind.RECEIPT, round_trip_us.to_bytes(_RECEIPT_BYTES, "big")))
 
     def confirmed(self, payload: bytes) -> None:
-        """Takes a RECEIPT, and sends what waited for it. Raises :class:`ProtocolError`."""
+        """Handles a RECEIPT frame, which frees space in the flow control window, and sends queued data.
+        Raises :class:`ProtocolError` if the frame is malformed or unexpected."""
         if len(payload) != _RECEIPT_BYTES:
             raise ProtocolError(f"a RECEIPT of {len(payload)} bytes")
         self.queue.confirmed(int.from_bytes(payload, "big"))
@@ -136,7 +142,7 @@ class PeerLink:
 
     @trio.lowlevel.enable_ki_protection
     async def send_backlog(self) -> None:
-        """Sends the queue, whenever the connection can take more."""
+        """Sends queued data whenever the socket can take more, until the connection is lost."""
         while not self.link.is_lost:
             await self.backlog.wait()
             await self.link.drained()
@@ -145,13 +151,14 @@ class PeerLink:
             self._check_queue()
 
     def retime(self, patience: float) -> None:
-        """Takes the cluster's election timeout, as a multiple of the usual one."""
+        """Adapts flow control to the cluster's election timeout. ``patience`` is the ratio of that timeout to
+        the default."""
         if self.queue.window is not None:
             self.queue.window.patience = patience
 
     def beat(self, silent_beats_max: int) -> None:
-        """Called at every beat: sends PING if nothing was sent since the last one, and closes the connection
-        if nothing has arrived for ``silent_beats_max`` beats."""
+        """Runs at every keepalive tick. Sends PING if nothing was sent since the previous tick, and closes
+        the connection if nothing has arrived for ``silent_beats_max`` ticks."""
         counts = self.link.statistics()
         window, carried_bytes = self.queue.window, counts.sent_bytes + counts.received_bytes
         if window is not None:
@@ -176,7 +183,7 @@ class PeerLink:
 
 
 class Frames:
-    """The frames that arrive on a connection."""
+    """Splits the bytes that arrive on a connection into frames."""
 
     __slots__ = ("_link", "_splitter")
 
@@ -185,11 +192,12 @@ class Frames:
         self._splitter = Splitter(HELLO_BYTES_MAX)
 
     def allow(self, frame_bytes_max: int) -> None:
-        """Changes the largest size of a frame."""
+        """Sets the maximum size of an incoming frame."""
         self._splitter.frame_bytes_max = frame_bytes_max
 
     async def next(self) -> tuple[int, bytes]:
-        """The next frame. Raises ``LinkLost`` and ``ProtocolError``."""
+        """Waits for the next frame, and returns (kind, payload). Raises ``LinkLost`` and
+        ``ProtocolError``."""
         while (found := self._splitter.pop()) is None:
             self._splitter.push(await self._link.receive())
         return found

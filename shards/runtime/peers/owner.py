@@ -12,7 +12,7 @@ from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 class Owner(Protocol):
     """The node, as the multiplexer sees it; see :class:`quorate.shards.runtime.peers.peers.Peers`.
 
-    :class:`PeerRefused` ends the connection. :class:`StartError` and :class:`NodeFailed` end the node.
+    :class:`PeerRefused` ends the connection. :class:`StartError` and :class:`NodeFailed` stop the node.
     """
 
     @property
@@ -20,31 +20,35 @@ class Owner(Protocol):
         """Whether this node's cluster has formed."""
 
     def hello(self, purpose: int, expected: str) -> Hello:
-        """This node's HELLO or WELCOME."""
+        """Builds this node's HELLO or WELCOME for the peer named ``expected``."""
 
     def statement(self) -> bytes:
-        """This node's FOUNDING frame."""
+        """Encodes this node's options and bootstrap state as a FOUNDING frame."""
 
     def check(self, hello: Hello, theirs: Statement) -> None:
         """Raises :class:`PeerRefused` unless the two nodes can work together."""
 
     def refused(self, refusal: Refusal) -> PeerRefused:
-        """A node of this one's cluster has refused it. Returns the error to raise."""
+        """Handles a refusal from another node of this cluster. Returns the error that the caller must
+        raise."""
 
     def peer_up(self, hello: Hello, theirs: Statement) -> None:
-        """A connection is up. Raises :class:`PeerRefused`."""
+        """Called when the connection to a peer is established. Raises :class:`PeerRefused` if this node does
+        not accept the peer."""
 
     def peer_statement(self, name: str, theirs: Statement) -> None:
-        """A peer's statement has changed. Raises :class:`PeerRefused`."""
+        """Called when a peer sends its changed bootstrap state. Raises :class:`PeerRefused` if this node no
+        longer accepts the peer."""
 
     def peer_sections(self, name: str, payload: bytes) -> None:
-        """A frame of sections arrived."""
+        """Called with the payload of a frame of sections (encoded messages) from the peer ``name``."""
 
     def peer_congested(self, name: str, is_congested: bool) -> None:
-        """Too many answers wait for a connection, or no longer."""
+        """Called with True when too many answers are queued for the peer ``name``, and with False when its
+        queue has drained."""
 
     def peer_down(self, name: str) -> None:
-        """A connection that was up is gone."""
+        """Called when an established connection to the peer ``name`` has ended."""
 
     async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
         """Asks the cluster to admit a node. Raises :class:`PeerRefused`."""

@@ -12,16 +12,16 @@ import trio
 from quorate.router.addresses import counted_host
 
 HANDSHAKES_MAX: Final = 64
-"""Incoming connections in their handshake, at a time. One that has shown a node's certificate does not
-count."""
+"""The maximum number of incoming connections that may be in their handshake at once. A connection that has
+shown a node's certificate does not count."""
 
 
 class Displaced(Exception):
-    """A connection has lost its place among the handshakes to a newer one."""
+    """Raised when an incoming connection's handshake is cancelled to make room for a newer connection."""
 
 
 class PendingHandshakes:
-    """The incoming connections that have not shown yet that they are a node's."""
+    """Limits the number of incoming connections that have not yet proved that they come from a node."""
 
     def __init__(self, warn: Callable[[str], object]) -> None:
         """``warn`` gets a line for the log whenever the limit is reached."""
@@ -31,8 +31,9 @@ class PendingHandshakes:
 
     @contextmanager
     def counted(self, host: str) -> Iterator[None]:
-        """Counts a connection from ``host`` while it is in its handshake. Raises :class:`Displaced` when a
-        newer one needs the room. The host with the most gives up its oldest, so it keeps no other out."""
+        """Counts a connection from ``host`` while it is in its handshake. Raises :class:`Displaced` if the
+        connection is evicted for a newer one. At the limit, the host with the most handshakes loses its
+        oldest, so that one host cannot lock out the others."""
         if len(self._handshakes) >= HANDSHAKES_MAX:
             self._warn(f"more than {HANDSHAKES_MAX} connections are in their handshake")
             ((busiest, _),) = Counter(self._handshakes.values()).most_common(1)

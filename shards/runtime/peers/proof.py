@@ -1,8 +1,8 @@
-"""The certificate by which a connected peer is known.
+"""Tracks the most recently verified certificate of a connected peer.
 
-A connection may last for years, and TLS checks certificates only at its start. A new connection would lose
-messages and cause elections. So the two nodes shake hands on a second one, a probe, and the certificates
-shown there count for the first from then on.
+A connection may last for years, and TLS checks certificates only at its start. Reconnecting would lose
+messages and cause elections. So the two nodes perform a TLS handshake on a second connection, a probe. The
+certificates shown there then apply to the original connection.
 """
 
 from __future__ import annotations
@@ -13,29 +13,30 @@ from quorate.router.tls.tlssession import TlsSession
 
 
 class Proof:
-    """The latest TLS handshake with the process at the other end of a connection."""
+    """A connected peer's certificate, from the latest TLS handshake with the peer's process."""
 
     def __init__(self, session: TlsSession, boot_id: bytes) -> None:
         self.boot_id: Final = boot_id
         self.is_probing = False
         self.lapsed_beats = 0
-        """For how many beats the certificate has been invalid."""
+        """The number of consecutive keepalive ticks for which the certificate has been untrusted."""
         self.take(session)
 
     def take(self, session: TlsSession) -> None:
-        """Takes a newer handshake with the same process."""
+        """Replaces the stored TLS session with that of a newer handshake with the same process."""
         self.session = session
         self._authority = session.chain()[-1]
 
     @property
     def lapse(self) -> str:
-        """Why the certificate is not trusted any more; empty while it is. Its expiry does not count: a missed
-        renewal would end all connections at once, and with them all locks."""
+        """The reason why the certificate is no longer trusted; empty while it is trusted. Expiry is ignored,
+        because a missed renewal would otherwise close all connections at once, and all locks would be
+        lost."""
         if self.session.has_lost(self._authority):
             return "the CA of its certificate was removed (tls-ca); create a new one with `quorate cert`"
         return ""
 
     @property
     def is_due(self) -> bool:
-        """Whether the nodes should shake hands again."""
+        """Whether the certificate must be verified again, in a new TLS handshake with the peer."""
         return self.session.is_outdated or bool(self.lapse)

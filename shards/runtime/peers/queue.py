@@ -4,11 +4,11 @@ While the connection keeps up, each round's sections leave at once, as one frame
 here and not in the socket. Heartbeats, votes and keepalives then go first. All other sections wait in
 *lanes*, which take turns. Only the sections of one lane keep their order, see :func:`lane_of`.
 
-If the peer's release can take them, large sections leave in pieces, and a :class:`Window` keeps the link's
+If the peer's release supports it, large sections are sent in pieces, and a :class:`Window` keeps the link's
 own buffers short. The queue is dropped with its connection, so a peer never gets messages that were meant for
 its previous boot.
 
-Safety rests on none of this: Raft and NOPaxos tolerate any order of their messages.
+Safety does not depend on any of this: Raft and NOPaxos tolerate any order of their messages.
 """
 
 from __future__ import annotations
@@ -34,25 +34,27 @@ from quorate.shards.replica.messages.wire import (
 from quorate.shards.runtime.peers.window import Window
 
 FRAME_BYTES_TARGET: Final = 128 << 10
-"""Bytes that the socket gets at once. An older peer takes no pieces, so it gets a larger section whole."""
+"""The target size of one write to the socket. A peer with an older release cannot receive a section in
+pieces, so it gets a larger section in one frame."""
 TURN_BYTES_MIN: Final = 4 << 10
-"""A lane may send at least this much in its turn. Smaller sections are never cut."""
+"""The minimum number of bytes that a lane (an ordered stream of sections) may send in its round-robin turn.
+Smaller sections are never split."""
 DROP_BYTES: Final = 16 << 20
-"""Above this size, new consensus messages of groups with a backlog are dropped, and above three times this
-size those of all groups. Raft and NOPaxos send them again."""
+"""When the send queue exceeds this size, new consensus messages of groups with a backlog are dropped, and
+above three times this size those of all groups. Raft and NOPaxos send them again."""
 QUEUED_BYTES_MAX: Final = 64 << 20
-"""Above this size, the connection is closed."""
+"""The connection is closed when its send queue exceeds this size."""
 _BACKLOG_BYTES: Final = 64 << 10
 _URGENCY: Final = itemgetter(0)
 _MARK: Final = frame(PeerFrameKind.MARK, b"")
 
 
 class Sink(Protocol):
-    """The connection."""
+    """The connection to which a send queue writes."""
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that wait for the socket."""
+        """The number of bytes that are waiting to be written to the socket."""
 
     def send(self, data: bytes) -> bool:
         """Sends or queues the data. Returns False if the connection is lost."""
@@ -60,29 +62,30 @@ class Sink(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class QueueStatistics:
-    """Statistics of a queue."""
+    """Statistics of the send queue of a connection to a peer."""
 
     queued_bytes: int
     dropped_sections: int
 
 
 class _Lane:
-    """Sections that wait, and must arrive in order."""
+    """A queue of sections (encoded messages) that must reach the peer in order."""
 
     __slots__ = ("key", "number", "offset", "sections", "size")
 
     def __init__(self, key: bytes, number: int) -> None:
         self.key: Final = key
         self.number: Final = number
-        """Tells the peer which pieces belong together."""
+        """The lane's number in PIECE frames, which tells the peer which pieces belong together."""
         self.sections: Final[deque[bytes]] = deque()
         self.size = 0
         self.offset = 0
-        """How much of the first section has left in pieces."""
+        """The number of bytes of the first section that have already been sent as pieces."""
 
 
 class PeerQueue:
-    """The send queue."""
+    """The send queue of one connection to a peer. Urgent messages go first, and all others share the
+    connection fairly."""
 
     __slots__ = (
         "_bytes",
@@ -106,7 +109,7 @@ class PeerQueue:
         drop_bytes: int = DROP_BYTES,
         queued_bytes_max: int = QUEUED_BYTES_MAX,
     ) -> None:
-        """``window`` is None if the peer knows neither pieces nor marks."""
+        """``window`` is the flow control window; None if the peer does not support PIECE and MARK frames."""
         self._sink = sink
         self.window: Final = window
         self._drop_bytes = drop_bytes
@@ -114,27 +117,29 @@ class PeerQueue:
         self._urgent: deque[bytes] = deque()
         self._lanes: dict[bytes, _Lane] = {}
         self._turns: deque[_Lane] = deque()
-        """The same lanes, the next one first. None of them is empty."""
+        """The lanes of ``_lanes`` in round-robin order, the next to send first. None of them is empty."""
         self._lanes_made = 0
         self._bytes = 0
-        """A section counts until its last piece has left, so this also bounds what the peer holds."""
+        """The total size of the queued sections. A section counts until its last piece is sent, so this also
+        bounds the partial sections that the peer buffers."""
         self._dropped = 0
         self.answer_bytes = 0
-        """How much of the queue is answers to the peer's clients."""
+        """The number of queued bytes that are answers to the peer's clients."""
 
     @property
     def is_empty(self) -> bool:
-        """Whether the connection has taken everything."""
+        """Whether all queued data has been handed to the connection."""
         return not self._bytes
 
     @property
     def is_overflowing(self) -> bool:
-        """Whether the queue is too long. The peer does not read its input, and the connection must be
-        closed."""
+        """Whether the queue exceeds its size limit. If so, the peer is not reading its input, and the
+        connection must be closed."""
         return self._bytes > self._queued_bytes_max
 
     def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
-        """Adds one round's sections, with their priorities, and sends as much as the connection takes."""
+        """Adds the sections (encoded messages) of one engine round, given as (priority, data), and sends as
+        much as the connection accepts."""
         ordered = sorted(sections, key=_URGENCY) if len(sections) > 1 else sections
         window = self.window
         if not self._bytes and not self._sink.queued_bytes:
@@ -170,22 +175,25 @@ class PeerQueue:
             self.answer_bytes += len(data)
 
     def _drops(self, data: bytes, lane_bytes: int) -> bool:
-        """Whether a long queue drops this section."""
+        """Whether to drop the encoded section ``data`` because the queue is too long. ``lane_bytes`` is the
+        amount already queued for the same group."""
         if data[0] != SectionKind.RAFT:
             return False  # A lost operation or answer would leave a caller waiting forever.
         if self._bytes > 3 * self._drop_bytes:
             return True
-        # A NOPaxos leader replaces a sequencer that loses its submissions.
+        # Keep NOPaxos submissions, because a leader replaces a sequencer that loses them.
         return lane_bytes + len(data) > _BACKLOG_BYTES and not is_submission(data)
 
     def confirmed(self, round_trip_us: int) -> None:
-        """Takes a RECEIPT, which makes room in the window. Raises :class:`ProtocolError`."""
+        """Handles a RECEIPT frame, which frees space in the flow control window. Raises
+        :class:`ProtocolError` if no MARK was sent for it."""
         if self.window is None:
             raise ProtocolError("a RECEIPT without a MARK")
         self.window.confirmed(round_trip_us)
 
     def measure(self) -> None:
-        """Measures the round trip of a quiet connection, if the peer can answer that."""
+        """Sends a MARK frame to measure the round-trip time of an idle connection, if the peer supports such
+        frames."""
         if self.window is not None and self.window.measure():
             self._sink.send(_MARK)
 
@@ -216,8 +224,9 @@ class PeerQueue:
                 return
 
     def _take_turns(self, room: int, whole: list[bytes], pieces: list[bytes]) -> int:
-        """Shares ``room`` among the next lanes, one turn each. Adds sections to ``whole`` and frames to
-        ``pieces``, and returns the bytes taken. A piece ends a turn, since pieces are sent last."""
+        """Shares ``room`` bytes among the lanes in round-robin order, one turn each. Adds complete sections
+        to ``whole`` and PIECE frames to ``pieces``, and returns the number of bytes added. A piece ends its
+        lane's turn, because pieces are sent after the complete sections."""
         turns = self._turns
         size = 0
         for left in range(len(turns), 0, -1):
@@ -231,7 +240,7 @@ class PeerQueue:
                 taken = self._cut(lane, share, pieces)
             elif not taken:
                 if whole and size + len(lane.sections[0]) > room:
-                    break  # It begins the next frame.
+                    break  # The section does not fit, so it goes first in the next frame.
                 whole.append(self._pop(lane))
                 taken = len(whole[-1])
             turns.popleft()

@@ -1,15 +1,15 @@
-"""Limits the bytes that are on their way to a peer. No input or output.
+"""Flow control: limits the bytes in flight to a peer. Does no I/O.
 
 Bytes that have left this process wait in the kernel, in routers and in proxies, where no heartbeat can
 overtake them. TCP fills all of these buffers, which can hold seconds of a slow link. So the sender puts MARK
 frames between its data, and the peer answers each with a RECEIPT.
 
-The window grows while their round trip is shorter than a target, and shrinks while it is longer, as in FAST
-TCP. It never exceeds what the peer has confirmed within that time, plus a minimum, so an idle connection
-begins small again.
+The window grows while the round trip from MARK to RECEIPT is shorter than a target, and shrinks while it is
+longer, as in FAST TCP. It never exceeds what the peer has confirmed within that time, plus a minimum, so an
+idle connection begins small again.
 
-Receipts wait behind the data of the other direction, so the end with the longer target would take the link
-from the other one. Each RECEIPT therefore tells the shortest round trip, and both ends use the same.
+Receipts wait behind the data of the other direction, so the end with the longer target would starve the other
+end. Each RECEIPT therefore carries the shortest round-trip time, and both ends use the same value.
 """
 
 from __future__ import annotations
@@ -21,16 +21,18 @@ from typing import Final
 from quorate.primitives.errors import ProtocolError
 
 WINDOW_BYTES_MIN: Final = 32 << 10
-"""The window of a connection that was idle. A link of 2 Mbit/s sends it in a quarter of an election timeout.
+"""The window size of a connection that was idle. A link of 2 Mbit/s sends this many bytes in a quarter of an
+election timeout.
 """
 DELAY_S: Final = 0.08
-"""The target is this plus two round trips of the empty link. With less, a busy peer would look like a full
-link."""
+"""The queueing delay that flow control tolerates: its target round-trip time is this plus two round trips of
+the idle link. With a lower value, a busy peer would look like a congested link."""
 _MARKS_A_WINDOW: Final = 4
 
 
 class Window:
-    """The window of one direction of a connection."""
+    """The flow control window of one direction of a connection: how many bytes may be sent before the peer
+    acknowledges them."""
 
     __slots__ = (
         "_clock",
@@ -47,7 +49,7 @@ class Window:
     )
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """``clock`` returns seconds."""
+        """``clock`` returns the current time in seconds."""
         self._clock: Final = clock
         self._size = WINDOW_BYTES_MIN
         self._unconfirmed = 0
@@ -56,15 +58,16 @@ class Window:
         self._marks: Final[deque[tuple[float, int]]] = deque()
         """For each unanswered MARK: when it was sent, and the bytes that it covers."""
         self._confirmed: Final[deque[tuple[float, int]]] = deque()
-        """The same for each recent RECEIPT."""
+        """For each recent RECEIPT: when it arrived, and the bytes that it acknowledged."""
         self._confirmed_bytes = 0
         self.round_trip_us = 0
         """The shortest round trip since the last measurement; 0 before the first RECEIPT."""
         self._told_us = 0
-        """The same, as the peer has told it."""
+        """The shortest round-trip time that the peer reported in its latest RECEIPT; 0 if it has reported
+        none."""
         self._is_measuring = True
         self.patience = 1.0
-        """The cluster's election timeout, as a multiple of the usual one."""
+        """The ratio of the cluster's election timeout to the default."""
 
     @property
     def room(self) -> int:
@@ -73,7 +76,8 @@ class Window:
 
     @property
     def step(self) -> int:
-        """How many bytes may be sent at once, so that receipts come in small steps."""
+        """How many bytes may be sent at once. It is a fraction of the window, so that the peer's
+        acknowledgements arrive in small steps."""
         return min(self.room, self._size // _MARKS_A_WINDOW + 1)
 
     @property
@@ -83,7 +87,7 @@ class Window:
         return 2 * shortest_us / 1e6 + DELAY_S * self.patience
 
     def sent(self, size: int) -> bool:
-        """Counts bytes that are being sent. Returns whether a MARK is due behind them."""
+        """Counts ``size`` bytes that are being sent. Returns whether a MARK frame should follow them."""
         self._unconfirmed += size
         self.unmarked += size
         return self.unmarked * _MARKS_A_WINDOW >= self._size
@@ -94,9 +98,9 @@ class Window:
         self.unmarked = 0
 
     def measure(self) -> bool:
-        """Measures the round trip anew, since the route may have changed. Returns whether to send a MARK.
-        Call it only while both directions are quiet: a round trip through full buffers would make the window
-        fill them further."""
+        """Starts a new measurement of the round-trip time, since the route may have changed. Returns whether
+        the caller must send a MARK. Call it only while both directions are idle: a round trip through full
+        buffers would make the window fill them further."""
         if self._marks:
             return False
         self._is_measuring = True
@@ -104,8 +108,8 @@ class Window:
         return True
 
     def confirmed(self, told_us: int) -> None:
-        """Takes a RECEIPT, with the peer's :attr:`round_trip_us`. Raises :class:`ProtocolError` if no MARK is
-        unanswered."""
+        """Handles a RECEIPT, which acknowledges the oldest MARK, and resizes the window. ``told_us`` is the
+        peer's :attr:`round_trip_us`. Raises :class:`ProtocolError` if no MARK is unanswered."""
         if not self._marks:
             raise ProtocolError("a RECEIPT without a MARK")
         now_s = self._clock()

@@ -1,7 +1,7 @@
 """The audit log's file: a JSON object on each line, only ever appended to.
 
-A node that cannot write the file goes on serving. It logs an error, counts the lines that are lost, and
-writes their number as soon as the file takes lines again.
+A node that cannot write the file continues to serve. It logs an error, counts the lines that are lost, and
+writes their number as soon as the file is writable again.
 """
 
 from __future__ import annotations
@@ -22,14 +22,15 @@ from quorate.shards.logs import log
 from quorate.shards.storage.store.foreign_folders import open_to_write
 
 WINDOW_S: Final = 10.0
-"""Equal refusals within this time share a line."""
+"""Identical refusals within this many seconds are merged into one line of the audit log."""
 REFUSALS_MAX: Final = 1000
-"""Refusals that differ from one another within that time. Further ones are only counted."""
+"""The maximum number of distinct refusals that are logged in one ``WINDOW_S``. Further refusals are only
+counted."""
 REASON_CHARS_MAX: Final = 300
 _FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK
-"""Without O_NONBLOCK, opening a pipe that nobody reads would never end."""
+"""Without O_NONBLOCK, opening a named pipe that has no reader would block forever."""
 _Refusal = tuple[Caller, str, str, str]
-"""Caller, operation, target and reason."""
+"""The key by which identical refusals are merged: caller, operation, target and reason."""
 
 
 class AuditFile:
@@ -41,7 +42,7 @@ class AuditFile:
         self._node: Final = node
         self._now: Final = now
         self._rest = b""
-        """The end of a line that the file did not take whole."""
+        """The unwritten end of a line that was only partly written to the file."""
         self._is_left_behind = False
         """Whether the open file was renamed, and a new one could not be created."""
         self._lost_unreported = 0
@@ -51,9 +52,9 @@ class AuditFile:
         self._refusals_left_out = 0
         self._window_ends = 0.0
         self.written = 0
-        """Lines that were written."""
+        """The number of lines that were written to the file."""
         self.lost = 0
-        """Lines that could not be written."""
+        """The number of lines that could not be written to the file."""
         self.is_failing = False
         """Whether the last line could not be written."""
         self._descriptor = self._open()
@@ -74,7 +75,8 @@ class AuditFile:
         self._write(caller, operation, target, outcome, reason)
 
     def tick(self) -> None:
-        """Call this about once a second. Writes how often refusals were repeated."""
+        """Writes a line for each repeated refusal, with its count, once the current window has ended. Call it
+        about once a second."""
         now = self._now()
         # The second condition holds if the host's clock was set back.
         if now < self._window_ends <= now + WINDOW_S:
@@ -84,7 +86,8 @@ class AuditFile:
         for refusal, repeated in refusals.items():
             if repeated:
                 caller, operation, target, reason = refusal
-                self._refusals[refusal] = 0  # It goes on, so its next line can wait, too.
+                # The refusal keeps recurring, so merge its repeats in the next window too.
+                self._refusals[refusal] = 0
                 self._write(caller, operation, target, Outcome.REFUSED, reason, repeated=repeated)
         if self._refusals_left_out:
             left_out, self._refusals_left_out = self._refusals_left_out, 0
@@ -92,7 +95,7 @@ class AuditFile:
             self._write(Caller(""), "refusals left out", "", Outcome.REFUSED, reason, repeated=left_out)
 
     def close(self) -> None:
-        """Writes the refusals that are still counted, and closes the file."""
+        """Writes the pending counts of repeated refusals, and closes the file."""
         self._window_ends = 0.0
         self.tick()
         os.close(self._descriptor)
@@ -107,7 +110,7 @@ class AuditFile:
             if not stat.S_ISREG(found.st_mode):
                 raise OSError(errno.EINVAL, "it is not a regular file")
             if found.st_size:
-                # A host that lost power may have cut the last line.
+                # A power loss may have truncated the last line.
                 with self._path.open("rb") as file:
                     file.seek(-1, os.SEEK_END)
                     if file.read(1) != b"\n":
@@ -118,8 +121,8 @@ class AuditFile:
         return descriptor
 
     def _follow(self) -> None:
-        """Opens the file anew if another program has renamed or deleted it. If that is impossible, a renamed
-        file stays in use. Raises ``OSError``."""
+        """Reopens the file if another program has renamed or deleted it. If the new file cannot be opened, a
+        renamed file stays in use. Raises ``OSError`` if the file was deleted and cannot be created again."""
         try:
             found = os.stat(self._path)
             current = os.fstat(self._descriptor)
@@ -163,7 +166,7 @@ class AuditFile:
             line["repeated"] = repeated
         if self._lost_unreported:
             line["lines_lost_before"] = self._lost_unreported
-        # A token may have been typed where any name belongs.
+        # Redact secrets in every field, because a user may have typed a token where a name belongs.
         line = {name: without_secrets(one) if isinstance(one, str) else one for name, one in line.items()}
         try:
             self._follow()
@@ -185,8 +188,8 @@ class AuditFile:
             log.warning("the audit log is written again", lost=self.lost)
 
     def _append(self, line: bytes) -> None:
-        """Appends a line. If the disk takes only its beginning, the end follows before the next line. Raises
-        ``OSError`` if the disk takes nothing."""
+        """Appends a line. After a partial write, the rest of the line is written before the next line. Raises
+        ``OSError`` if nothing of ``line`` can be written."""
         if self._rest:
             self._rest = self._rest[os.write(self._descriptor, self._rest) :]
             if self._rest:

@@ -1,6 +1,7 @@
-"""Tells the certificates of nodes from those of clients, and those that work from those that do not.
+"""Checks certificates: whether they belong to a node or to a client, and whether other nodes and clients
+would accept them.
 
-A node's certificate names servers in its extended key usage, as etcd's do.
+A node's certificate lists server authentication in its extended key usage, as etcd's do.
 """
 
 from __future__ import annotations
@@ -22,11 +23,13 @@ T = TypeVar("T")
 _WORKS: Final = 0
 _NODES_REFUSE: Final = 1
 _ALL_REFUSE: Final = 2
-"""How bad a node's certificate is. One that only other nodes refuse still serves a cluster of one node."""
+"""These three constants rank the defects of a node's certificate, from none to worst. A certificate that only
+other nodes refuse still works in a single-node cluster."""
 
 
 def objection_to_peer(certificate: Certificate | None) -> str | None:
-    """Why a node does not accept this certificate from another one; None if it does."""
+    """Returns the reason why a node refuses this certificate from a peer; None if it accepts the
+    certificate."""
     if certificate is not None and certificate.is_for_servers:
         return None
     name = "" if certificate is None else certificate.name
@@ -37,21 +40,23 @@ def objection_to_peer(certificate: Certificate | None) -> str | None:
 
 
 class CannotReplace(Exception):
-    """New files would replace a certificate that works by one that does not. Time may change that, so each
-    :meth:`~quorate.router.tls.certificates.Credentials.refresh` judges them anew."""
+    """Raised if new TLS files would replace a working certificate with one that does not work. The new
+    certificate may become valid later, so each :meth:`~quorate.router.tls.certificates.Credentials.refresh`
+    checks the files again."""
 
 
 class NodeCertificateCheck:
-    """Judges a node's certificate whenever its files are read. At the start it accepts one that has expired,
-    that the CA has not signed, or that lacks client authentication. Later, such a certificate does not
-    replace a better one."""
+    """Checks a node's certificate whenever its files are read. At startup it accepts even a certificate that
+    has expired, is not signed by the CA, or lacks client authentication. On a reload, such a certificate does
+    not replace a better one."""
 
     def __init__(self) -> None:
         self._used: Credentials | None = None
-        """The accepted files, with the content that they had then."""
+        """The credentials that were last accepted, as loaded from the files at that time."""
 
     def __call__(self, files: Tls) -> None:
-        """Raises :class:`CertificateError` if the certificate is not a node's, and :class:`CannotReplace`."""
+        """Raises :class:`CertificateError` if the certificate is not a node's. Raises :class:`CannotReplace`
+        if it is worse than the certificate in use."""
         path = _path(files)
         if not _read(path, lambda own: own.is_for_servers, waits=True):
             raise CertificateError(f"{path} is not a node's certificate; create one with `quorate cert node`")
@@ -70,8 +75,9 @@ def _can_be_read_again(files: Tls) -> bool:
 
 
 def _fault(own: Credentials) -> tuple[int, str]:
-    """Which ends with the same CA refuse this certificate of a node, whatever the node's host, and why. A
-    handshake in memory tells, in which both ends show it."""
+    """Tests a node's certificate in an in-memory TLS handshake, in which both ends present it. Host names are
+    not checked. Returns whether no one, only nodes, or both nodes and clients with the same CA would refuse
+    it, and the reason."""
     own.dialling.check_hostname = False
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = own.dialling.wrap_bio(to_client, to_server)
@@ -80,9 +86,9 @@ def _fault(own: Credentials) -> tuple[int, str]:
         try:
             end.do_handshake()
         except ssl.SSLWantReadError:
-            pass  # The other end goes on.
+            pass  # This end needs more data, so the other end continues the handshake.
         except ssl.SSLError as error:
-            if step < 3:  # Only the last step checks the certificate of the end that dials.
+            if step < 3:  # Only the last step verifies the client's certificate.
                 return _ALL_REFUSE, explain(error, "", has_ca=own.files.ca is not None)
             return _NODES_REFUSE, (
                 "its certificate is not valid for client authentication, so other nodes refuse it; create "
@@ -92,7 +98,8 @@ def _fault(own: Credentials) -> tuple[int, str]:
 
 
 def usage_warning(files: Tls) -> str | None:
-    """The warning for a certificate that clients accept and other nodes refuse; None for any other."""
+    """Returns a warning if clients accept the node's certificate but other nodes refuse it; otherwise
+    None."""
     if not _can_be_read_again(files):
         return None
     try:
@@ -103,16 +110,17 @@ def usage_warning(files: Tls) -> str | None:
 
 
 def revocation_warning(files: Tls) -> str | None:
-    """The warning for a certificate that the node's own CA file revokes; None for any other."""
+    """Returns a warning if the node's own CA file revokes its certificate; otherwise None."""
     if not _can_be_read_again(files):
         return None
     try:
         own = Credentials(files)
     except CertificateError:
-        return None  # As in usage_warning.
+        return None  # The files have changed since they were loaded. Credentials.refresh reports that.
     own.dialling.check_hostname = False
     client, server = TlsSession(own, "localhost"), TlsSession(own, None)
-    with suppress(TlsFailed):  # A revocation fails it, too. Other faults have their own warnings.
+    # A revoked certificate also fails the handshake. Other defects have their own warnings.
+    with suppress(TlsFailed):
         client.advance(server.advance(client.advance(b"")))
     if not client.is_revoked:
         return None
@@ -120,8 +128,8 @@ def revocation_warning(files: Tls) -> str | None:
 
 
 def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
-    """The warning for a certificate that lacks one of ``hosts``, at which others dial this node. None if it
-    names all. Raises :class:`CertificateError`."""
+    """Returns a warning if the node's certificate does not cover all ``hosts``, the addresses at which others
+    dial this node; otherwise None. Raises :class:`CertificateError`."""
     path = _path(files)
     names = _read(path, Certificate.hosts)
     missing = [host for host in dict.fromkeys(hosts) if not is_named(host, names)]
@@ -135,7 +143,8 @@ def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
 
 
 def hosts_of(files: Tls) -> list[str]:
-    """The hosts that a node's certificate names. Raises :class:`CertificateError`."""
+    """Returns the host names and addresses that a node's certificate covers. Raises
+    :class:`CertificateError`."""
     return list(_read(_path(files), Certificate.hosts))
 
 
@@ -156,7 +165,8 @@ def _path(files: Tls) -> str:
 
 
 def _read(path: str, read: Callable[[Certificate], T], *, waits: bool = False) -> T:
-    """Applies ``read`` to the first certificate of a file. ``waits``: whether it may be a pipe."""
+    """Applies ``read`` to the first certificate in the file ``path``, and returns the result. With ``waits``,
+    the file may be a pipe, and the call waits for its content."""
     try:
         return read(Certificate(next(iter(read_certificates(path, waits=waits)), b"")))
     except CertificateError:

@@ -1,4 +1,4 @@
-"""Tells when a node's certificates end: its own, and those of all authorities in its files."""
+"""Reports when a node's certificates expire: its own certificate, and those of all CAs in its TLS files."""
 
 from __future__ import annotations
 
@@ -11,22 +11,23 @@ from quorate.router.tls.certificates import CertificateError, Tls, read_certific
 from quorate.router.tls.x509 import Certificate
 
 REMIND_DAYS: Final = 30
-"""The time before its end at which a node begins to warn of a certificate."""
+"""A node starts to warn about a certificate this many days before it expires."""
 
 
 class End(NamedTuple):
-    """When a certificate ends."""
+    """A certificate's expiry time, with its file and name."""
 
     file: str
     name: str
     """The common name in the certificate."""
     at: datetime
     is_own: bool
-    """Whether it is the node's own one. All others belong to authorities."""
+    """Whether this is the node's own certificate. All other certificates belong to CAs."""
 
 
 def certificate_ends(files: Tls) -> list[End]:
-    """The ends of all certificates in these files. Raises :class:`CertificateError`."""
+    """Returns the expiry times of all certificates in the TLS files. Raises :class:`CertificateError` if a
+    file cannot be read or decoded."""
     found = []
     for path in (files.cert, files.ca):
         if path is None:
@@ -43,7 +44,8 @@ def certificate_ends(files: Tls) -> list[End]:
 
 
 def end_warnings(ends: Iterable[End]) -> list[str]:
-    """A line for each certificate that ends within ``REMIND_DAYS``, with its file and the day."""
+    """Returns a warning, with the file and the date, for each certificate that has expired or expires within
+    ``REMIND_DAYS``."""
     now = datetime.now(UTC)
     return [_warning(end, now) for end in ends if end.at - now <= timedelta(days=REMIND_DAYS)]
 
@@ -67,7 +69,7 @@ def _warning(end: End, now: datetime) -> str:
 
 
 def first_ends(ends: Iterable[End]) -> dict[str, float]:
-    """By file: when the first of its certificates ends, in seconds since 1970."""
+    """Returns, for each file, the earliest expiry time of its certificates, in seconds since 1970."""
     found: dict[str, float] = {}
     for end in ends:
         found[end.file] = min(found.get(end.file, end.at.timestamp()), end.at.timestamp())

@@ -1,7 +1,9 @@
-"""Keeps a fault where it is: in one connection, one request or one run of a job. The node goes on.
+"""Confines an unexpected error to one connection, one request or one run of a job, so that the node keeps
+running.
 
-Only a failed store, or an engine whose invariant is broken, ends a node. So everything that a node does for
-others, or beside its engine, runs in a :class:`Contained` block, and its jobs by :func:`keep_running`.
+Only a failed store, or an engine whose invariant is broken, stops a node. So all work for clients and peers,
+and all background work, runs in a :class:`Contained` block. Background jobs use :func:`keep_running` for
+that.
 """
 
 from __future__ import annotations
@@ -21,30 +23,32 @@ from quorate.shards.runtime.process.config import NodeFailed, StartError
 
 PAUSE_S_MIN: Final = 0.5
 PAUSE_S_MAX: Final = 60.0
-"""The pauses after failures of a job double up to this time. A job that ran for as long begins anew."""
+"""The pause before a failed job is restarted doubles up to this time. It is reset once the job has run this
+long without failing."""
 SILENT_S: Final = 10.0
-"""Equal faults within this time are logged once."""
+"""Identical errors within this many seconds are logged only once."""
 _FAULTS_MAX: Final = 100
 
 
 def ends_node(error: BaseException) -> bool:
-    """Whether the error says that the node must not go on. ``InvariantViolation`` is no ``Exception``, and
-    neither is the end of a cancelled task."""
+    """Whether the error must stop the node. That includes everything that is not an ``Exception``, such as
+    ``InvariantViolation`` and a task's cancellation."""
     return not isinstance(error, Exception) or isinstance(
         error, (StartError, NodeFailed, StoreFailed, StoreDamaged)
     )
 
 
 class Contained:
-    """A ``with`` block whose unexpected errors end only the block. The log has their traceback."""
+    """A context manager that logs and suppresses unexpected errors, so that they end only the ``with`` block.
+    Errors that must stop the node still propagate."""
 
     __slots__ = ("_end", "_misuse", "_what", "has_failed")
 
     def __init__(
         self, what: str, end: Callable[[], object] | None = None, *, misuse: type[Exception] | None = None
     ) -> None:
-        """``what`` the block does, for the log. ``end`` is called after an error, to clear up. ``misuse``:
-        errors for which the other end is to blame. They are only worth a warning."""
+        """``what`` describes the block's work, for the log. ``end`` is called after an error, to clean up.
+        ``misuse`` is the type of errors that the remote side causes; they are logged only as warnings."""
         self._misuse: Final = misuse
         self._what: Final = what
         self._end: Final = end
@@ -86,7 +90,7 @@ def _are_all(error: BaseException, kind: type[Exception]) -> bool:
 
 
 async def keep_running(what: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:
-    """Runs a job that should not end, and begins it again after a failure, with growing pauses."""
+    """Runs ``job`` until it returns, and restarts it after each failure, with exponential backoff."""
     pauses = Pauses(PAUSE_S_MIN, PAUSE_S_MAX)
     while True:
         began = trio.current_time()
@@ -105,21 +109,23 @@ async def run_contained(
     work: Callable[..., Awaitable[None]],
     arguments: Sequence[object],
 ) -> None:
-    """The body of a task whose failure only calls ``end``."""
+    """Runs ``work`` as the body of a task. After an unexpected error, logs it and calls ``end``, and the node
+    keeps running."""
     with Contained(what, end):
         await work(*arguments)
 
 
 class Faults:
-    """The log of faults. A program that connects again and again must not fill it."""
+    """Logs unexpected errors, and suppresses repeats so that a client that keeps reconnecting cannot flood
+    the log."""
 
     def __init__(self) -> None:
         self._logged: Final[dict[str, float]] = {}
         """When each fault was last logged."""
 
     def note(self, what: str, error: BaseException, *, is_misuse: bool = False) -> None:
-        """Logs a fault with its traceback, unless the same one was just logged. Misuse gets a plain
-        warning."""
+        """Logs an unexpected error with its traceback, unless the same error was just logged. With
+        ``is_misuse``, the remote side caused the error, and only a warning is logged."""
         if is_misuse:
             self.log(f"{what} ended: {error!r}", is_misuse=True)
         else:
@@ -127,7 +133,8 @@ class Faults:
             self.log(event, "".join(traceback.format_exception(error)))
 
     def log(self, event: str, trace: str = "", *, is_misuse: bool = False) -> None:
-        """Logs an event in the same way."""
+        """Logs ``event`` as an error with ``trace``, or as a warning if ``is_misuse``. Does nothing if the
+        same event was logged within the last ``SILENT_S`` seconds."""
         now = time.monotonic()
         if now < self._logged.get(event, -SILENT_S) + SILENT_S:
             return

@@ -1,7 +1,7 @@
 """Frees the reference cycles that Python's collector leaves in a server.
 
-With ``GC_THRESHOLDS``, Python looks again at an object that has survived one collection only after millions
-of others were made. Closed connections, ended watches and removed groups would pile up for hours.
+With ``GC_THRESHOLDS``, Python re-examines an object that has survived one collection only after millions of
+other allocations. Closed connections, ended watches and removed groups would pile up for hours.
 """
 
 from __future__ import annotations
@@ -14,19 +14,21 @@ import trio
 
 CHECK_S: Final = 60.0
 GROWTH: Final = 1.05
-"""Memory is counted in the blocks of Python's allocator. A collection is due when they have grown so much."""
+"""A garbage collection is due when the number of blocks in Python's allocator has grown by this factor."""
 LARGE_BLOCKS: Final = 1_500_000
 LARGE_GROWTH: Final = 2.0
-"""The same above ``LARGE_BLOCKS``, where a collection takes a good part of an election timeout."""
+"""The growth factor that triggers a garbage collection above ``LARGE_BLOCKS`` blocks, where a collection
+takes a large part of an election timeout."""
 
 
 def is_due(blocks: int, kept: int) -> bool:
-    """Whether to collect. ``kept`` is the lowest count since the last collection."""
+    """Whether to collect garbage now. ``blocks`` is the current number of allocated blocks, and ``kept`` the
+    lowest number since the last collection."""
     return blocks >= kept * (GROWTH if blocks <= LARGE_BLOCKS else LARGE_GROWTH)
 
 
 async def collect_garbage() -> None:
-    """Collects whenever memory has grown, until cancelled."""
+    """Runs a full garbage collection whenever memory use has grown enough, until cancelled."""
     kept = sys.getallocatedblocks()
     while True:
         await trio.sleep(CHECK_S)

@@ -1,6 +1,6 @@
-"""Whether the Python that runs this was built with optimizations: by a profile of its own tests (PGO).
+"""Detects whether the running Python was built with profile-guided optimization (PGO).
 
-One without them, as pyenv builds by default, needs a tenth to a fifth more CPU time for the same wheel.
+A Python without PGO, as pyenv builds by default, needs 10 to 20 % more CPU time for the same wheel.
 
 The Makefile runs this file with each Python that it finds, so it imports nothing of Quorate.
 """
@@ -22,24 +22,28 @@ REMEDY: Final = (
     "your distribution or of conda-forge"
 )
 _PROFILE_OPTIONS: Final = ("-fprofile-use", "-fprofile-instr-use")
-"""The options with which gcc and clang optimize by a profile."""
+"""The compiler options with which gcc and clang apply profile-guided optimization."""
 
 
 def optimization() -> str:
-    """``OPTIMIZED``, ``NOT_OPTIMIZED``, or ``UNKNOWN`` if this Python does not tell how it was built."""
+    """Returns whether the running Python was built with profile-guided optimization: ``OPTIMIZED``,
+    ``NOT_OPTIMIZED``, or ``UNKNOWN`` if its build settings do not say."""
     return optimization_of(sysconfig.get_config_vars(), sysconfig.get_scheme_names())
 
 
 def optimization_of(settings: Mapping[str, object], schemes: Sequence[str]) -> str:
-    """The same for a Python with these settings of its build, and these installation schemes."""
+    """Returns ``OPTIMIZED``, ``NOT_OPTIMIZED`` or ``UNKNOWN`` for a Python with the build variables
+    ``settings`` and the installation ``schemes``, both from ``sysconfig``."""
     if settings.get("Py_DEBUG"):
         return NOT_OPTIMIZED
-    # Debian and Ubuntu optimize the program, but install the settings of the library, which they build apart.
+    # Debian and Ubuntu optimize the executable, but sysconfig shows the settings of libpython, which they
+    # build separately.
     if "deb_system" in schemes:
         return OPTIMIZED
     if settings.get("CONFIG_ARGS") is None:
         return UNKNOWN
-    options = str(settings["CONFIG_ARGS"]).replace("'", " ").split()  # conda-forge's have only quotes.
+    # On conda-forge, CONFIG_ARGS has only quotes.
+    options = str(settings["CONFIG_ARGS"]).replace("'", " ").split()
     if "--enable-optimizations" in options or "--enable-optimizations=yes" in options:
         return OPTIMIZED
     flags = f"{settings.get('PY_CORE_CFLAGS')} {settings.get('PY_CFLAGS_NODIST')}"
@@ -47,19 +51,19 @@ def optimization_of(settings: Mapping[str, object], schemes: Sequence[str]) -> s
 
 
 def description() -> str:
-    """For example ``3.11.2, optimized``."""
+    """Returns the Python version and whether the build is optimized, for example ``3.11.2, optimized``."""
     found = optimization()
     return platform.python_version() + ("" if found == UNKNOWN else f", {found}")
 
 
 def is_preferred() -> bool:
-    """Whether ``make`` should take this Python before others: it is optimized, it can run a node, and it
-    has what virtual environments and the compiled wheel need. Debian packages those parts apart."""
+    """Whether ``make`` should prefer this Python to others: it is optimized, it can run a node, and it
+    has what virtual environments and the compiled wheel need. Debian packages those parts separately."""
     from importlib.util import find_spec
 
     return (
         optimization() == OPTIMIZED
-        and (3, 11) <= sys.version_info < (3, 15)  # As for rocksdict in pyproject.toml.
+        and (3, 11) <= sys.version_info < (3, 15)  # The versions for which pyproject.toml requires rocksdict.
         and not sysconfig.get_config_var("Py_GIL_DISABLED")
         and find_spec("ensurepip") is not None
         and os.path.exists(os.path.join(sysconfig.get_path("include"), "Python.h"))

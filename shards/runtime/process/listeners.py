@@ -28,7 +28,7 @@ class Endpoint(NamedTuple):
 
 
 class Server(Protocol):
-    """Speaks the protocol of one endpoint."""
+    """A server for the protocol of one of the node's endpoints."""
 
     async def run(self, listeners: Listeners) -> None:
         """Serves until cancelled. Closes ``listeners``."""
@@ -50,7 +50,8 @@ def endpoints_of(config: NodeConfig) -> list[Endpoint]:
 async def listening(
     endpoints: Iterable[Endpoint], network: Network
 ) -> AsyncIterator[Mapping[Endpoint, Listeners]]:
-    """Listens at the endpoints during the block. Raises :class:`StartError`."""
+    """Listens at the endpoints for the duration of the ``async with`` block, and yields each endpoint's
+    sockets. Raises :class:`StartError` if it cannot listen at one of them."""
     opened: dict[Endpoint, Listeners] = {}
     close_copies = partial(_close_copies, opened)
     close_in_children(close_copies)
