@@ -1,6 +1,6 @@
 """Quorate's version. After a change, ``make generated`` copies it to the files that cannot read it.
 
-Code reads it here, not from the installed package's metadata. That would be wrong for an editable
+Code reads it here, not from the installed package's metadata. The metadata would be wrong for an editable
 installation of an earlier commit, and for sources on ``PYTHONPATH``.
 """
 

@@ -23,7 +23,7 @@ _LARGE: Final = 0x40
 
 
 def u16_at(data: bytes, at: int) -> int:
-    """Decodes 2 bytes."""
+    """Decodes the big-endian unsigned 16-bit integer at offset ``at``."""
     high: i64 = data[at]
     return high << 8 | data[at + 1]
 
@@ -32,7 +32,7 @@ _IS_INTERPRETED: Final = isinstance(u16_at, FunctionType)
 
 
 def u32_at(data: bytes, at: int) -> int:
-    """Decodes 4 bytes."""
+    """Decodes the big-endian unsigned 32-bit integer at offset ``at``."""
     if _IS_INTERPRETED:
         found: int = _U32.unpack_from(data, at)[0]
         return found
@@ -40,7 +40,7 @@ def u32_at(data: bytes, at: int) -> int:
 
 
 def u64_at(data: bytes, at: int) -> int:
-    """Decodes 8 bytes."""
+    """Decodes the big-endian unsigned 64-bit integer at offset ``at``."""
     if _IS_INTERPRETED or data[at] >= _LARGE:
         found: int = _U64.unpack_from(data, at)[0]
         return found

@@ -13,7 +13,8 @@ class Claim(NamedTuple):
     waits: bool
     """True if the session waits, False if it holds."""
     what: str = ""
-    """The thing that it holds or wants, in words; empty if there is only one thing."""
+    """A description of what the session holds or wants, such as ``3 permits``. Empty if the primitive has
+    only one thing to hold."""
     key: bytes = b""
     """For the lock on a key of a map: the encoded key."""
     number: int = 0
@@ -27,4 +28,4 @@ class Release(NamedTuple):
     op: int
     args: list[Any]
     end_ms: int = 0
-    """The log time at which the grant ends by itself; 0 if it does not."""
+    """The log time at which the grant expires on its own, or 0 if it does not expire."""

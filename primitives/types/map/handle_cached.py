@@ -1,8 +1,8 @@
-"""A map's entries or a group's members in this process, kept true by a watch.
+"""An in-process cache of a map's entries or a group's members, kept up to date by a watch.
 
 Only the client's thread takes events and changes the entries. It applies whole writes with one update of the
-dict, in which removals are tombstones, so other threads never see half of a write. Readers take no lock: a
-signal handler that interrupted one could not use the client.
+dict, in which removals are tombstones, so other threads never see half of a write. Readers take no lock,
+because a signal handler that interrupted a reader would then be unable to use the client.
 """
 
 from __future__ import annotations
@@ -51,17 +51,19 @@ class CachedMap(Mapping[Any, V]):
         self._size = 0
         """The number of entries, without tombstones."""
         self._partitions: dict[int, set[Any]] = {}
-        """The keys of each partition, which may be cleared by itself."""
+        """The cached keys by partition, which are needed because a partition can be cleared on its own."""
         self._events: Watch | None = None
         """The watch with the changes that are still to be applied. None while the entries are being
         listed."""
         self._error: Exception | None = None
-        """Why no change will arrive any more."""
+        """The error that ended the cache's updates for good, or None while it is still updated."""
         self._process: Final[ProcessLocal[None]] = ProcessLocal()
 
     def _current(self) -> dict[Any, V]:
-        """The entries, with all changes that have arrived. Other threads may find tombstones in them."""
-        if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
+        """Applies the changes that have arrived, and returns the entries. Other threads may see tombstones in
+        them."""
+        # Raise here, since cancellation reaches neither threads nor readers outside the block.
+        if self._error is not None:
             raise self._error.with_traceback(None)
         if denial := self._get_denial():
             raise PermissionDenied(denial)
@@ -75,13 +77,15 @@ class CachedMap(Mapping[Any, V]):
                 if (event := events.take()) is not None:
                     self._catch_up(events, event)
             except QuorateError:
-                self._events = None  # The watch has ended. It tells the task that keeps the cache, too.
+                # The watch has ended. The task that maintains the cache gets the same error.
+                self._events = None
         return self._entries
 
     def _catch_up(self, events: Watch, event: Event | None) -> None:
-        """Applies ``event`` and all that have arrived after it, in one step."""
+        """Applies ``event`` and all events that have arrived after it, in one atomic update."""
         changes: dict[Any, Any] = {}
-        with suppress(QuorateError):  # The watch raises it again when the task asks for the next event.
+        # The watch raises the error again when the cache's task asks for the next event.
+        with suppress(QuorateError):
             while event is not None:
                 self._note(event, changes)
                 event = events.take()
@@ -107,14 +111,18 @@ class CachedMap(Mapping[Any, V]):
             del self._entries[key]
 
     async def _keep(self, ready: anyio.Event) -> None:
-        """Follows one watch. The entries stay as they are until its listing is complete."""
+        """Opens a watch, loads its initial listing, and applies its events until it ends. The old entries
+        stay visible until the listing is complete."""
         try:
-            # Events are taken as they arrive, so a small buffer saves no memory. It overflows in a burst.
+            # Use the largest buffer. Events are taken as they arrive, so a small one saves no memory, and it
+            # would overflow in a burst.
             async with self._watch(initial=True, progress=True, buffer_bytes=BUFFER_BYTES_MAX) as events:
                 events._keep_writes_whole()
                 await self._list(events)
                 self._events = events
-                events._follow_name()  # Answers would not wait for a new watch and its listing.
+                # Keep this watch across a deletion: the client's calls would not wait for a new watch and its
+                # listing.
+                events._follow_name()
                 ready.set()
                 async for event in events:
                     self._catch_up(events, event)
@@ -137,7 +145,8 @@ class CachedMap(Mapping[Any, V]):
         self._error = error
 
     def __getitem__(self, key: Any) -> V:
-        """Returns the value of ``key``. Like ``get``, it raises Unreadable if that is not a valid value."""
+        """Returns the value of ``key``. Like ``get``, raises Unreadable if the stored bytes are not a valid
+        value."""
         value = self._current()[key]
         if value is _GONE:
             raise KeyError(key)
@@ -154,7 +163,7 @@ class CachedMap(Mapping[Any, V]):
         return self._size
 
     def __iter__(self) -> Iterator[Any]:
-        """Iterates over the present keys. The entries may change meanwhile."""
+        """Iterates over a snapshot of the current keys. The entries may change meanwhile."""
         return iter(self.copy())
 
     def copy(self) -> dict[Any, V]:
@@ -164,11 +173,11 @@ class CachedMap(Mapping[Any, V]):
         return {key: value for key, value in self._current().copy().items() if value is not _GONE}
 
     def items(self) -> ItemsView[Any, V]:
-        """The current keys and values. Later changes do not show in them."""
+        """Returns a snapshot of the current keys and values. Later changes do not show in it."""
         return self.copy().items()
 
     def values(self) -> ValuesView[V]:
-        """The current values. Later changes do not show in them."""
+        """Returns a snapshot of the current values. Later changes do not show in it."""
         return self.copy().values()
 
     def __repr__(self) -> str:
@@ -176,7 +185,8 @@ class CachedMap(Mapping[Any, V]):
 
 
 class Caching(Keeping[CachedMap[Any]]):
-    """Keeps a :class:`CachedMap` for a block. ``watch`` is that method of the primitive's handle."""
+    """An async context manager that keeps a :class:`CachedMap` up to date during a block. ``watch`` is the
+    ``watch`` method of the primitive's handle."""
 
     def __init__(self, handle: Handle, watch: Callable[..., Watch]) -> None:
         def make() -> CachedMap[Any]:

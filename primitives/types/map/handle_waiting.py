@@ -17,23 +17,24 @@ from quorate.primitives.handles.watching import Watch
 from quorate.primitives.wire.codec import Key, encode_key
 
 KEYS_WATCHED_MAX: Final = 256
-"""More keys share one watch of their common prefix: a node serves 4,096 watches for a connection."""
+"""The most keys that get a watch each. More keys share one watch of their common prefix, because a node
+serves at most 4,096 watches per connection."""
 
 
 class Revised(Protocol):
-    """An entry."""
+    """An entry that has a revision."""
 
     @property
     def revision(self) -> int:
-        """The revision of its value."""
+        """The revision of the entry's value."""
 
 
 E = TypeVar("E", bound=Revised)
 
 
 class KeyWait(Generic[E]):
-    """One call that waits for keys. An event only says which key to read again, so the call needs no history,
-    and begins anew whenever a watch ends."""
+    """The state of one call that waits for keys to change. An event only says which key to read again, so the
+    call needs no history, and simply starts over whenever a watch ends."""
 
     def __init__(
         self,
@@ -43,8 +44,9 @@ class KeyWait(Generic[E]):
         *,
         needs_all: bool,
     ) -> None:
-        """``watch`` takes an encoded ``key`` or ``prefix``. ``revisions`` has what the caller knows of each
-        key; 0: no entry. The call ends when one key differs from that, or with ``needs_all`` when all do."""
+        """``watch`` opens a watch for an encoded ``key`` or ``prefix``. ``revisions`` maps each key to the
+        revision that the caller knows, or to 0 for no entry. The wait ends when any key has another revision,
+        or with ``needs_all`` when all do."""
         self._watch: Final = watch
         self._read: Final = read
         self._unchanged: Final = dict(revisions)
@@ -52,7 +54,7 @@ class KeyWait(Generic[E]):
         self._needs_all: Final = needs_all
 
     async def wait(self) -> dict[Key, E | None]:
-        """Returns the keys that have changed, with their entries."""
+        """Waits for the changes, and returns the keys that have changed, with their entries."""
         await self._look(list(self._unchanged))
         if not self._is_over:
             encoded = {key: encode_key(key) for key in self._unchanged}
@@ -78,7 +80,8 @@ class KeyWait(Generic[E]):
         while keys:
             with suppress(Compacted, Deleted, WatchOverflow), Patience(False):
                 async with self._watch(**selection) as events:
-                    suspects = set(keys)  # They may have changed before the watch began.
+                    # Check all keys once, since they may have changed before the watch began.
+                    suspects = set(keys)
                     while True:
                         await self._look(list(suspects))
                         keys -= suspects - self._unchanged.keys()
@@ -90,7 +93,7 @@ class KeyWait(Generic[E]):
 
 
 async def _concerned(events: Watch, keys: set[Key]) -> set[Key]:
-    """Waits for events that concern some of ``keys``, and returns those."""
+    """Waits for events that affect any of ``keys``, and returns the affected keys."""
     found: set[Key] = set()
     while not found:
         event: Event | None = await anext(events)

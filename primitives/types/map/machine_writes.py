@@ -1,7 +1,7 @@
 """Finds the value that earlier calls of a transaction write to an entry of a map, or to a value.
 
-A later call that expects a value meets these bytes, not the stored ones. The client and the leader both need
-them to choose the form of an expected value.
+A later call that expects a value is compared with these bytes, not with the stored ones. The client and the
+leader both need them to choose the encoding of the expected value.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from quorate.primitives.wire.transaction_records import Part, PartKind
 
 
 def written_before(call: Part, earlier: Sequence[Part]) -> bytes | None:
-    """The last value that the ``earlier`` calls write where ``call`` looks; None if they write none. All
-    calls are for one primitive. Their arguments need not be valid."""
+    """Returns the last value that the ``earlier`` calls write to the entry or value that ``call`` reads, or
+    None if they write none. All calls are for one primitive. Their arguments need not be valid."""
     for part in reversed(earlier):
         if part.kind != PartKind.QUERY and (written := _written(part, call.args[:1])) is not None:
             return written
@@ -49,6 +49,7 @@ def _written(part: Part, key: list[Any]) -> bytes | None:
 
 
 def _length(part: Part, at: int) -> int:
-    """The argument at this position, or 0 if that is no length within the body."""
+    """Returns the length argument at position ``at``, or 0 if it is missing or is not a valid length within
+    the body."""
     length = part.args[at] if at < len(part.args) else None
     return length if type(length) is int and 0 <= length <= len(part.body) else 0

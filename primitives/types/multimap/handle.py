@@ -1,4 +1,4 @@
-"""Multimaps, as users call them."""
+"""The client API of multimaps."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, U64, Answer
 
 COMPARED_MAX: Final = 100
-"""A put looks for another form of its value among so many of the key's values, the oldest. Without a limit,
+"""The number of a key's oldest values that a put searches for another encoding of its value. Without a limit,
 filling a key would take quadratic time."""
 _KEYS_AT_ONCE: Final = 64
 
@@ -118,9 +118,10 @@ class Multimap(WatchedHandle, Generic[V]):
     Other clients may store bytes that are not a valid value. Listings and watches return a
     ``quorate.Unreadable`` in their place.
 
-    In Python, a multimap with ``type=`` stores one form of equal values: ``Decimal("1.5")``, 0.0, and UTC.
-    An older class or another language may have stored another form. So ``contains`` and ``remove`` read all
-    values of the key if they miss theirs, and ``put`` first reads the key's oldest 100 values.
+    In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
+    for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
+    may have stored another form. So ``contains`` and ``remove`` read all values of the key if they do not
+    find their value in that form, and ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -171,7 +172,7 @@ class Multimap(WatchedHandle, Generic[V]):
         )
 
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
-        """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
+        """Returns the values of ``key`` in the order in which they were put, or an empty list. Up to 1,000
         values and 256 KiB are read atomically; for more, see :meth:`values`."""
         if (step := self._port.gathering.step) is not None:
             step.depend_on(partial(_concerns, encode_key(key)))
@@ -207,7 +208,8 @@ class Multimap(WatchedHandle, Generic[V]):
         return await self._contains(data, found or sought.encoded, level)
 
     def _has_forms(self, sought: Sought) -> bool:
-        """The state machine itself ignores the order of dicts, which is all that differs without a type."""
+        """Whether an equal value could be stored in another encoding. Never true without ``type=``: then only
+        the order of dict keys can differ, and the state machine ignores that."""
         return self._codec is not PLAIN and sought.has_forms
 
     async def _find_form(self, data: bytes, sought: Sought, level: ReadLevel) -> bytes | None:
@@ -218,8 +220,8 @@ class Multimap(WatchedHandle, Generic[V]):
         return None
 
     async def _as_stored(self, pairs: list[tuple[bytes, Sought]]) -> list[bytes]:
-        """Returns the bytes to put for each value. If its key has it already, they are the stored ones, so
-        that the state machine recognizes them."""
+        """Returns the bytes to put for each (key, value) pair. If the key already has an equal value, returns
+        that value's stored bytes, so that the state machine recognizes the duplicate."""
         bodies = [sought.encoded for _, sought in pairs]
         by_key: dict[bytes, list[int]] = {}
         for at, (data, sought) in enumerate(pairs):
@@ -377,7 +379,7 @@ class Multimap(WatchedHandle, Generic[V]):
         - ``emptied``: all values of the key were removed at once.
         - ``cleared``: all values of the partition were removed at once.
 
-        The options are those of :meth:`Map.watch`. Without ``previous``, events do not tell which value was
+        The options are those of :meth:`Map.watch`. Without ``previous``, events do not say which value was
         removed.
         """
         if key is not None and prefix is not None:

@@ -13,12 +13,13 @@ from quorate.primitives.handles.gathering import Gathering, GatheringPort
 from quorate.primitives.handles.reference import Reference
 
 _LINES: Final[dict[tuple[Gathering, str, str], deque[anyio.Event]]] = {}
-"""By client, namespace and name: the writes that are not sent yet."""
+"""For each (client, namespace, name), the queue of writes that have begun but are not sent yet."""
 
 
 @asynccontextmanager
 async def keeping_turn(port: GatheringPort, ref: Reference) -> AsyncIterator[None]:
-    """Holds later writes back during the block. Leaving it waits for earlier ones; then send at once."""
+    """Reserves a write's position in the send order. Later writes are held back during the block, and leaving
+    it waits for the earlier ones. Send the write immediately after the block."""
     if port.gathering.step is not None:
         yield
         return

@@ -1,4 +1,4 @@
-"""The replicated half of queues.
+"""The replicated state machine of queues.
 
 An element has an index, which only grows, and a row with the id of the event that offered it; the value is
 that of the event. POLL and TAKE remove the element and answer with it, and the group stores the answer until
@@ -48,9 +48,9 @@ from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.succession import after_loss
 
 OFFER_MANY_MAX: Final = 200
-"""Elements of one command."""
+"""The most elements that one OFFER_MANY command appends."""
 SLICE_ROWS: Final = 250
-"""Cleared elements that one slice removes."""
+"""The most cleared elements that one cleanup step removes."""
 
 
 class Op:
@@ -85,19 +85,20 @@ _SERVE: Final = b"\x01"
 
 
 class _State(NamedTuple):
-    """The one row of ``_STATE_TABLE``."""
+    """The queue's state, stored as the only row of ``_STATE_TABLE``."""
 
     head: int = 0
-    """No element has a lower index."""
+    """A lower bound on the index of the first element."""
     tail: int = 0
     """The next element's index."""
     cleared: int = 0
     """Elements with lower indexes are cleared."""
     size: int = 0
     served: int = 0
-    """The ticket, a revision, of the last waiter that left the head of the line."""
+    """The ticket of the last waiter that was taken from the head of the wait queue. A ticket is the revision
+    of the waiter's TAKE."""
     waiting: int = 0
-    """The number of waiters in the line, including those of ended sessions."""
+    """The number of waiting TAKE calls, including those of ended sessions."""
     dropping: bool = False
     """Whether a timer is armed to remove cleared elements."""
 
@@ -117,8 +118,8 @@ def _save(ctx: Context, state: _State) -> None:
 
 
 def raised(row: bytes, at: int) -> bytes:
-    """Returns the row of the queue's state for a cluster that has lost writes, and goes on at the revision
-    ``at``."""
+    """Returns the queue's state row with its next index advanced, so that indexes are not reused in a cluster
+    that has lost writes and continues at the revision ``at``."""
     state: _State = tuple.__new__(_State, _STATE.unpack(row))
     return _STATE.pack(*state._replace(tail=min(INT_MAX, after_loss(state.tail, at))))
 
@@ -263,7 +264,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
 
 
 class QueueMachine(Machine):
-    """The replicated half of :class:`Queue`."""
+    """The replicated state machine behind :class:`Queue`."""
 
     TYPE = 21
     NAME = "queue"
@@ -323,17 +324,18 @@ class QueueMachine(Machine):
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
+        """Executes a command; ``op`` is an :class:`Op` constant."""
         command = _COMMANDS.get(op)
         return _BAD_OP if command is None else command(ctx, args, body)
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
-        """Whether the queue is empty, or others wait."""
+        """Whether a TAKE would have to wait, because the queue is empty or other calls are already
+        waiting."""
         state = _state(view)
         return not state.size or state.waiting > 0
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers one of :class:`QueryOp`."""
+        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
         state = _state(view)
         if op == QueryOp.PAGE and not body:
             if not asks_page(args):
@@ -357,7 +359,7 @@ class QueueMachine(Machine):
         return Code.OK, index + _value(view, event_id)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Continues to serve waiters, or removes a slice of cleared elements."""
+        """Handles a timer: resumes serving waiters, or removes a batch of cleared elements."""
         state = _state(ctx)
         if payload == _SERVE:
             _serve(ctx, state)
@@ -373,7 +375,7 @@ class QueueMachine(Machine):
             _save(ctx, state._replace(dropping=False))
 
     def session_ended(self, ctx: Context, session: int) -> bool:
-        """Removes a slice of the session's waiters."""
+        """Removes a batch of the ended session's waiters. Returns True when none is left."""
         entries = _LINE.drop(ctx, session)
         if entries:
             state = _state(ctx)
@@ -381,7 +383,7 @@ class QueueMachine(Machine):
         return len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
-        """Removes a waiter, or returns its element to its index."""
+        """Cancels a call: removes its waiter, or puts the element that it was given back at its index."""
         if granted is None:
             if _LINE.withdraw(ctx, waiter) is not None:
                 state = _state(ctx)
@@ -391,7 +393,7 @@ class QueueMachine(Machine):
         return OK
 
     def _put_back(self, ctx: Context, index: bytes, value: bytes) -> None:
-        """Returns an element to its index, unless the queue was cleared meanwhile."""
+        """Puts an element back at its index, unless the queue was cleared meanwhile."""
         state = _state(ctx)
         (number,) = U64.unpack(index)
         if state.cleared <= number < state.tail:

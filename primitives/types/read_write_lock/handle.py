@@ -1,4 +1,4 @@
-"""Read-write locks, as users call them."""
+"""The client API of read-write locks."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class ReadWriteHolder:
     token: int
     """The grant's fencing token."""
     writes: bool
-    """Whether it holds the lock for writing."""
+    """Whether this holder has the lock for writing."""
 
 
 def _holder(key: bytes, row: bytes) -> ReadWriteHolder:
@@ -76,7 +76,8 @@ def _holder(key: bytes, row: bytes) -> ReadWriteHolder:
 
 
 async def _ask(port: ClientPort, ref: Reference, op: int, *, wait: bool) -> tuple[int, Lease] | None:
-    """Asks for the lock. Returns the token, and the lease that it depends on."""
+    """Asks the cluster for the lock. Returns the fencing token and the lease that the lock depends on, or
+    None if the lock was not granted."""
     answer = await port.command(ref, op, [wait], deferred=True)
     return (int(U64.unpack(answer.result)[0]), port.lease(ref)) if answer.code == Code.OK else None
 
@@ -115,9 +116,9 @@ class ReadWriteLock(Handle):
     """A lock for many readers or one writer at a time, among all clients of the cluster.
 
     ``async with client.read_write_lock("name").read():`` holds it for a block together with other readers,
-    and ``.write()`` alone. Requests are served in their order, so a writer waits only for those that came
-    before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade` turns a writer into
-    a reader.
+    and ``.write()`` holds it exclusively. Requests are served in their order, so a writer waits only for
+    those that came before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade`
+    turns a writer into a reader.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease: the block is cancelled
     and SessionLost raised, unless the block raised another error. Leaving the block releases the lock. In a
@@ -158,11 +159,11 @@ class ReadWriteLock(Handle):
         super().__init__(port, namespace, name, partitions=0, read=read)
 
     def read(self) -> ReadLock:
-        """The reading side, to acquire for a block or by calls."""
+        """Returns the read side of the lock. Use it with ``async with``, or call its ``acquire`` methods."""
         return ReadLock(self._port, self._ref)
 
     def write(self) -> WriteLock:
-        """The writing side, to acquire for a block or by calls."""
+        """Returns the write side of the lock. Use it with ``async with``, or call its ``acquire`` methods."""
         return WriteLock(self._port, self._ref)
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[ReadWriteHolder]:

@@ -1,4 +1,4 @@
-"""Semaphores, as users call them."""
+"""The client API of semaphores."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class TooFewPermits(QuorateError):
-    """The semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize it."""
+    """The semaphore has fewer permits in total than the call asks for. Ask for fewer, or resize it."""
 
 
 class Permit(Fence):
@@ -65,9 +65,9 @@ class PermitCounts:
     """The numbers of a semaphore's permits at one moment."""
 
     limit: int
-    """All permits, free or taken."""
+    """The total number of permits, free or taken."""
     available: int
-    """The free ones."""
+    """The number of free permits."""
     waiting: int
     """The number of calls that wait."""
 
@@ -92,11 +92,11 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     ``async with client.semaphore("name", permits=10):`` holds one permit for a block, and waits for it first
     if none is free. ``async with await semaphore.acquire(3):`` holds three. Calls are served in their order:
-    one that wants many permits is not passed over by later ones that want few.
+    a call that wants many permits is not overtaken by later calls that want few.
 
-    ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
-    must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
-    first number, the current one or none.
+    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Another
+    handle must give the same number or none. :meth:`resize` changes the number later. Handles may then give
+    the first number, the current one or none.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its permits
     become free together: the block is cancelled and SessionLost raised, unless the block raised another
@@ -145,9 +145,9 @@ class Semaphore(Handle, Acquirer[Permit]):
     async def acquire(self, permits: int = 1) -> Permit:
         """Waits until this many permits are free and no earlier call waits for some, and takes them.
 
-        Raises TooFewPermits if the semaphore has fewer in all, SessionLost if the lease is lost while
+        Raises TooFewPermits if the semaphore has fewer in total, SessionLost if the lease is lost while
         waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
-        behind, which may take up to a second.
+        behind; that cleanup may take up to a second.
         """
         permit = await self._take(Op.ACQUIRE, _count(permits))
         if permit is None:
@@ -161,8 +161,9 @@ class Semaphore(Handle, Acquirer[Permit]):
         return await self._take(Op.TRY_ACQUIRE, _count(permits))
 
     async def _call(self, make: Callable[[], Awaitable[T]]) -> T:
-        """Makes a call. If the semaphore was created with another number of permits than this handle asks
-        for, but has that number now, the handle uses it as it is."""
+        """Runs ``make`` and returns its result. If the semaphore was created with another number of permits
+        than this handle asks for, but has since been resized to that number, retries without the
+        configuration check."""
         try:
             return await make()
         except ConfigMismatch:
@@ -181,7 +182,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         return await make()
 
     def _as_it_is(self) -> Reference:
-        """The semaphore with whatever number of permits."""
+        """Returns a reference to the semaphore that accepts any number of permits."""
         return Reference(self.namespace, self._ref.name, self.TYPE, None, None)
 
     async def _take(self, op: int, permits: int) -> Permit | None:
@@ -192,14 +193,15 @@ class Semaphore(Handle, Acquirer[Permit]):
         return Permit(self._port, self._ref, U64.unpack(answer.result)[0], lease, permits)
 
     async def configure(self, *, permits: int) -> None:
-        """Changes the number of all permits like :meth:`resize`, whichever number this handle names.
+        """Changes the total number of permits like :meth:`resize`, whatever number this handle was opened
+        with.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        Handles that were opened with this number or an earlier one keep working. Needs feature level 13."""
         await self._configure(Op.CONFIGURE, _count(permits))
 
     async def resize(self, permits: int) -> None:
-        """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
-        waits for more than there are now raises TooFewPermits when its turn comes."""
+        """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+        waiting call that asks for more than the new total raises TooFewPermits when its turn comes."""
         number = _count(permits)
         await self._call(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
 
@@ -210,7 +212,8 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     @single_request(READ)
     async def counts(self, *, read: ReadLevel | None = None) -> PermitCounts:
-        """Returns the numbers of all permits, of free ones, and of calls that wait."""
+        """Returns the total number of permits, the number of free permits, and the number of waiting
+        calls."""
         answer = await self._call(
             lambda: self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
         )

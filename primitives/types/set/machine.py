@@ -1,4 +1,5 @@
-"""The replicated half of sets. A partition is like a map's whose entries have no values; see ``entries``."""
+"""The replicated state machine of sets. A partition is stored like that of a map whose entries have no
+values; see ``entries``."""
 
 from __future__ import annotations
 
@@ -38,7 +39,7 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U32
 
 MANY_MAX: Final = 200
-"""Elements of one command. Each touches up to five rows, with its timer."""
+"""The most elements in one command. Each element touches up to five rows, including its timer."""
 
 
 class Op:
@@ -158,7 +159,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any]], Result]]] = {
 
 
 class SetMachine(Machine):
-    """The replicated half of :class:`Set`."""
+    """The replicated state machine behind :class:`Set`."""
 
     TYPE = 20
     NAME = "set"
@@ -224,18 +225,18 @@ class SetMachine(Machine):
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
+        """Executes a command; ``op`` is an :class:`Op` constant."""
         command = _COMMANDS.get(op)
         if command is None:
             return _BAD_OP
         return BAD_ARGS if body else command(ctx, args)
 
     def code_in_transaction(self, op: int, result: bytes) -> int:
-        """RETAIN may leave a rest."""
+        """Returns TOO_LARGE if a RETAIN stopped before the end of its range, and OK otherwise."""
         return Code.TOO_LARGE if op == Op.RETAIN and len(result) > U32.size else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers one of :class:`QueryOp`."""
+        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
         if op == transfer.ROWS_OP:
             return transfer.rows(view, args, body)
         if body:
@@ -258,7 +259,7 @@ class SetMachine(Machine):
         return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Expires an element, or removes a slice of cleared ones."""
+        """Handles a timer: expires an element, or removes a batch of cleared elements."""
         entries.timer(ctx, payload)
 
 

@@ -1,4 +1,4 @@
-"""Sorted maps, as users call them."""
+"""The client API of sorted maps."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ class SortedMap(Map[V]):
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix are
-        in the order of their calls. Some numbers may be left out.
+        in the order of their calls. Some numbers may be skipped.
 
         ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
         removed again. With several partitions, calls that overlap may become
@@ -124,7 +124,8 @@ class SortedMap(Map[V]):
         more = [*lifetime(ttl, session)]
         key = await append(self._port, self._ref, prefix, more, self._codec.encode(value), deferred=session)
         if session:
-            self._keep(key, 0)  # The key is new, so all other writes to it are later.
+            # Revision 0 is enough: the key is new, so every other write to it comes later.
+            self._keep(key, 0)
         return decode_key(key)
 
     def range(
@@ -136,8 +137,9 @@ class SortedMap(Map[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
-        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
-        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. A
+        bound of None leaves that side open. ``limit`` is the most entries to return. ``reverse`` begins with
+        the last one.
 
         Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
@@ -193,7 +195,7 @@ class SortedMap(Map[V]):
         read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-        of :meth:`range`; :meth:`size` counts all entries without that."""
+        of :meth:`range`; :meth:`size` counts all entries without reading any."""
         bounds = Bounds.chosen(start, end, prefix)
         if (step := self._port.gathering.step) is not None:
             return await count_as_step(self._port, self._ref, bounds, step)
@@ -204,11 +206,11 @@ class SortedMap(Map[V]):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
-        removed. Raises ValueError without an argument: see :meth:`clear`.
+        removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
 
-        The entries are removed one by one, so others may see a part of the range. An entry that is added
-        meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
-        space, ``client.kv``, removes a range atomically."""
+        The entries are removed one by one, so other clients may see the range partly removed. An entry that
+        is added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
+        The key space, ``client.kv``, removes a range atomically."""
         not_in_transactions(self._port, "it lists and then removes: give a step for each key")
         bounds = Bounds.to_remove(start, end, prefix)
         removed = 0

@@ -1,4 +1,4 @@
-"""Sorted sets, as users call them."""
+"""The client API of sorted sets."""
 
 from __future__ import annotations
 
@@ -116,8 +116,9 @@ class SortedSet(Set):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
-        """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. None is
-        no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
+        """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. A bound
+        of None leaves that side open. ``limit`` is the most elements to return. ``reverse`` begins with the
+        last one.
 
         Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
         positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
@@ -163,7 +164,7 @@ class SortedSet(Set):
         read: ReadLevel | None = None,
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-        :meth:`range`; :meth:`size` counts all elements without that."""
+        :meth:`range`; :meth:`size` counts all elements without reading any."""
         if (step := self._port.gathering.step) is not None:
             return await count_as_step(self._port, self._ref, Bounds.chosen(start, end, prefix), step)
         pages = self.pages(start, end, prefix=prefix, read=read)
@@ -173,11 +174,11 @@ class SortedSet(Set):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
     ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
-        removed. Raises ValueError without an argument: see :meth:`clear`.
+        removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
 
-        Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that
-        is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
-        removed."""
+        Up to 200 elements of a partition disappear atomically, and a larger range is removed in batches. An
+        element that is added meanwhile may stay. If the call fails or is cancelled, some elements may have
+        been removed."""
         not_in_transactions(self._port, "it lists and then removes: use discard_all()")
         bounds = Bounds.to_remove(start, end, prefix)
         removed = 0

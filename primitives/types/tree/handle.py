@@ -1,4 +1,4 @@
-"""Trees, as users call them."""
+"""The client API of trees."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class HasChildren(QuorateError):
 
 
 def _encoded(path: str) -> bytes:
-    """The key of a path; ``/`` is the top."""
+    """Validates a path and encodes it as a key. ``/`` is the root of the tree."""
     if not isinstance(path, str):
         raise TypeError(f"a path is a str, not {type(path).__name__}")
     names = path[1:].split("/") if path != "/" else []
@@ -91,7 +91,7 @@ class Tree(WatchedHandle, Generic[V]):
 
     A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
     has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
-    ZooKeeper build locks and elections from both; Quorate has types of their own for these.
+    ZooKeeper build locks and elections from these two options; Quorate has dedicated types for both.
 
     The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
     depth.
@@ -156,7 +156,7 @@ class Tree(WatchedHandle, Generic[V]):
         - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
           lost meanwhile. If it is cancelled, the node is removed again.
         - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
-          grow in a tree, and are never used again; some may be left out."""
+          grow in a tree, and are never used again; some may be skipped."""
         flags = Flag.RECURSIVE * recursive | Flag.SESSION * session | Flag.SEQUENTIAL * sequential
         answer = await self._create(path, value, flags)
         if answer is None:
@@ -167,7 +167,8 @@ class Tree(WatchedHandle, Generic[V]):
         return made
 
     async def _create(self, path: str, value: V | None, flags: int) -> Answer | None:
-        """Returns None if the node exists. Raises NoParent."""
+        """Sends a CREATE command and returns its answer, or None if the node already exists. Raises
+        NoParent."""
         answer = await self._port.command(
             self._ref,
             Op.CREATE,
@@ -243,8 +244,9 @@ class Tree(WatchedHandle, Generic[V]):
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
         ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever
-        without its parent. If the call fails or is cancelled then, some may have been removed."""
+        150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no
+        node is ever without its parent. If the call fails or is cancelled then, some may have been
+        removed."""
         data = _node(path)
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [data, flags | Flag.RECURSIVE * recursive, expected]

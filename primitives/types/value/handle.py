@@ -1,4 +1,4 @@
-"""Values, as users call them."""
+"""The client API of the ``value`` type, which holds a single shared value."""
 
 from __future__ import annotations
 
@@ -112,8 +112,9 @@ class Value(PinnedHandle[V]):
     async def check(self, *, revision: int) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
 
-        As a step of a transaction it fails otherwise, so the other steps depend on a value that was only
-        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
+        steps conditional on a value that was only read. It changes nothing, causes no event, and needs only
+        the right to read. Needs feature level 15.
         """
         answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
         return revision == 0 if answer is None else answer.code == Code.OK
@@ -147,7 +148,8 @@ class Value(PinnedHandle[V]):
 
     @single_request(WRITE, taskless=True)
     async def replace(self, value: V, *, revision: int, ttl: Duration | None = None) -> bool:
-        """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
+        """Sets the value if it still has ``revision``, where 0 means that it is unset. Returns whether it
+        did."""
         answer = await self._set(value, ttl, Flag.IF_REVISION, check_revision(revision))
         return answer.code == Code.OK
 
@@ -159,8 +161,8 @@ class Value(PinnedHandle[V]):
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
-        other bytes, that can take two more round trips."""
+        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+        differ from the encoding of ``old``, the call can take two more round trips."""
         sought, body = Sought(PLAIN if old is None else self._codec, old), self._codec.encode(new)
         size = len(sought.encoded) + len(body)
         if size > VALUE_BYTES_MAX:
@@ -195,10 +197,10 @@ class Value(PinnedHandle[V]):
     async def compute(
         self, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None
     ) -> Any:
-        """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
-        If another client changes the value meanwhile, the function is called again; the value is set once. An
-        error that the function raises is raised here, and nothing changes. Raises Unreadable as :meth:`get`
-        does."""
+        """Calls ``function`` with the current value, or with ``default`` if it is unset, and stores and
+        returns the result. If another client changes the value meanwhile, the function is called again; the
+        value is set once. An error that the function raises is raised here, and nothing changes. Raises
+        Unreadable as :meth:`get` does."""
         not_in_transactions(self._port, "it reads and then writes: read first, and use replace()")
         while True:
             entry = await self.entry(read=LINEARIZABLE)

@@ -1,4 +1,5 @@
-"""The replicated half of values. A partition is like a map's, with one entry under the empty key."""
+"""The replicated state machine of values. A partition is stored like a map's, with one entry under the empty
+key."""
 
 from __future__ import annotations
 
@@ -36,12 +37,13 @@ class Op:
 
 
 class Flag:
-    """Flags of SET and UNSET, added up."""
+    """Bit flags of SET and UNSET."""
 
     IF_REVISION: Final = 1
-    """Only if the value has the given revision; 0: only if it is unset."""
+    """The command applies only if the value has the given revision. Revision 0 means that the value must be
+    unset."""
     PREVIOUS: Final = 2
-    """Answers the entry before the change, or nothing if there was none."""
+    """The command returns the entry as it was before the change, or nothing if there was none."""
 
 
 class QueryOp:
@@ -117,11 +119,11 @@ _COMMANDS: Final[dict[int, tuple[Callable[[Context, list[Any], bytes], Result], 
     Op.COMPARE_AND_SET: (_compare_and_set, (3,)),
     Op.UNSET: (_unset, (2,)),
 }
-"""By command: its function, and how many arguments it may have."""
+"""Maps each command to its function and its allowed argument counts."""
 
 
 class ValueMachine(Machine):
-    """The replicated half of :class:`Value`."""
+    """The replicated state machine behind :class:`Value`."""
 
     TYPE = 19
     NAME = "value"
@@ -178,14 +180,14 @@ class ValueMachine(Machine):
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
+        """Executes a command; ``op`` is an :class:`Op` constant."""
         command, arity = _COMMANDS.get(op, (None, ()))
         if command is None:
             return _BAD_OP
         return command(ctx, args, body) if len(args) in arity else BAD_ARGS
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers one of :class:`QueryOp`."""
+        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
         if op == transfer.ROWS_OP:
             return transfer.rows(view, args, body)
         row = view.view(ENTRIES).get(meta_of(view)[:8])

@@ -18,22 +18,24 @@ LIMITS: Final = struct.Struct(">QQQq")
 """The limits in an answer: the first four fields of :class:`Pace`."""
 _PACE: Final = struct.Struct(">QQQqQQ16s")
 _MS: Final = 1_000_000
-"""Intervals count nanoseconds, so that rounding them up slows no rate noticeably."""
+"""Nanoseconds per millisecond. Intervals are computed in nanoseconds, so that rounding them up does not
+noticeably lower a rate."""
 
 
 class Pace(NamedTuple):
     """The limits of a queue, and how much of its rate is used up."""
 
     rate: int = 0
-    """This many tasks start in ``per_ms``; 0: any number."""
+    """The most tasks that start in ``per_ms``, or 0 for no limit."""
     per_ms: int = 0
     burst: int = 0
-    """This many may start together after a pause."""
+    """The most tasks that may start together after a pause."""
     running: int = -1
-    """This many may be assigned at once; below 0: any number."""
+    """The most tasks that may be assigned at once, or a negative number for no limit."""
     paid_until_ms: int = 0
     paid_rest_ns: int = 0
-    """``paid_until`` in log time, in two parts: its nanoseconds would not fit into 64 bits."""
+    """The log time up to which the rate is used up, split into milliseconds and remaining nanoseconds,
+    because the total in nanoseconds would not fit into 64 bits."""
     timer: bytes = NO_TIMER
     """The handle of the timer that serves waiting workers when the rate permits the next task."""
 
@@ -57,20 +59,20 @@ def _ahead_ns(pace: Pace, now_ms: int) -> int:
 
 
 def by_rate(pace: Pace, now_ms: int) -> int:
-    """How many tasks the rate permits now."""
+    """Returns how many tasks the rate limit allows to start now."""
     if not pace.rate:
         return INT_MAX
     return max(0, pace.burst + -_ahead_ns(pace, now_ms) // _interval_ns(pace))
 
 
 def permitted(pace: Pace, now_ms: int, assigned: int) -> int:
-    """How many tasks may start now, while ``assigned`` ones run."""
+    """Returns how many tasks may start now under both limits, given that ``assigned`` tasks are running."""
     count = by_rate(pace, now_ms)
     return count if pace.running < 0 else max(0, min(count, pace.running - assigned))
 
 
 def started(pace: Pace, now_ms: int, count: int) -> Pace:
-    """The pace after ``count`` tasks have started."""
+    """Returns ``pace`` with the start of ``count`` tasks charged to its rate."""
     if not pace.rate:
         return pace
     ahead_ms, rest_ns = divmod(_ahead_ns(pace, now_ms) + count * _interval_ns(pace), _MS)
@@ -78,5 +80,5 @@ def started(pace: Pace, now_ms: int, count: int) -> Pace:
 
 
 def next_start_ms(pace: Pace) -> int:
-    """The log time from which on a rate permits the next task."""
+    """Returns the earliest log time at which the rate limit allows the next task to start."""
     return pace.paid_until_ms - ((pace.burst - 1) * _interval_ns(pace) - pace.paid_rest_ns) // _MS
