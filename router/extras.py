@@ -1,9 +1,9 @@
-"""Says how to add an optional dependency."""
+"""The error-message hint on how to install an optional dependency."""
 
 from __future__ import annotations
 
 
 def how_to_add(extra: str) -> str:
-    """The remedy for a missing extra. It does not give pip Quorate's name: Quorate is on no package index, so
-    pip would install whatever has that name there."""
+    """Returns the hint on how to install a missing extra. It does not tell pip to install Quorate by name:
+    Quorate is on no package index, so pip would install whatever package has that name there."""
     return f"install Quorate again with its extra, as in pip install 'ITS-WHEEL-OR-FOLDER[{extra}]'"

@@ -1,7 +1,8 @@
-"""New ids for clusters that succeed others. See ``primitives/wire/succession.py``.
+"""Generates the id of a successor cluster, which a restore or a recovery creates. See
+``primitives/wire/succession.py``.
 
-The id shows whose successor a cluster is. So clients go over to it by themselves, and never to a foreign
-cluster.
+The id shows whose successor a cluster is. So clients switch to a successor automatically, but never to an
+unrelated cluster.
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ from typing import Final
 from quorate.primitives.wire.succession import FAMILY_BYTES
 
 _ERA_MS: Final = 1_704_067_200_000
-"""The beginning of 2024."""
+"""The epoch of the timestamps in ids: the beginning of 2024, in Unix milliseconds."""
 _RANDOM_BITS: Final = 16
-"""They tell successors apart that were made in the same millisecond."""
+"""The number of random bits in an id. They distinguish successors that were created in the same
+millisecond."""
 
 
 def successor_id(predecessor: bytes, time_ms: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Writes lines to standard output and standard error without ever stopping the program."""
+"""Writes lines to standard output and standard error without ever blocking or raising."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ INFO: Final = 6
 DEBUG: Final = 7
 
 _PIECE_BYTES: Final = 4096
-"""A writable pipe takes this much without waiting for its reader."""
+"""The number of bytes that a writable pipe accepts without blocking."""
 _unfinished: Final[set[int]] = set()
 """Descriptors whose last line was only written in part."""
 
 
 def is_journal(descriptor: int) -> bool:
-    """Whether a descriptor leads to systemd's journal."""
-    journal = os.environ.get("JOURNAL_STREAM")  # Programs that a service starts inherit it, too.
+    """Returns whether a file descriptor is connected to systemd's journal."""
+    # A service's child processes inherit this variable, so compare the inode.
+    journal = os.environ.get("JOURNAL_STREAM")
     if not journal:
         return False
     found = os.fstat(descriptor)
@@ -29,19 +30,20 @@ def is_journal(descriptor: int) -> bool:
 
 def write_line(stream: Any, line: str, priority: int = INFO) -> None:
     """Writes ``line`` to a standard stream. Drops it if the disk is full, the pipe is closed or its reader is
-    stuck. Neither raises nor waits. systemd's journal also gets the ``priority``. ``stream`` may be an object
-    of the program's own, whose methods return anything; None: there is none."""
+    stuck. Neither raises nor waits. systemd's journal also gets the ``priority``. ``stream`` may be a custom
+    object, whose methods may return anything. If it is None, nothing is written."""
     if stream is None:
-        return  # Python has none where the program was started without.
+        return  # Python sets the stream to None if the program was started without it.
     try:
         descriptor = stream.fileno()
     except (AttributeError, OSError, ValueError):
         descriptor = -1
     try:
-        if descriptor < 0:  # A stream of the program's own, as in a notebook.
+        if descriptor < 0:  # A custom stream without a descriptor, as in a notebook.
             stream.write(line + "\n")
             return
-        # Past the stream's buffer: it would keep what was refused, and refuse all that follows.
+        # Bypass the stream's buffer: it would keep data that could not be written, and then reject all later
+        # writes.
         poll = select.poll()
         poll.register(descriptor, select.POLLOUT)
         mark = f"<{priority}>" if priority != INFO and is_journal(descriptor) else ""

@@ -1,4 +1,4 @@
-"""Makes blocking clients."""
+"""Creates blocking clients."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def connect(
     """Returns a client that all threads of a program can share.
 
     The arguments are those of :func:`quorate.connect`. The client connects at its first call, so a module can
-    make it while it is imported. A forked process connects anew, with a session of its own.
+    create it at import time. A forked process connects again, with a session of its own.
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
     :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or
@@ -45,9 +45,9 @@ def connect(
 
     ``call_timeout`` applies to each call without ``timeout=``. The call raises TimeoutError if the cluster
     leaves one of its requests unanswered for that many seconds. An ``acquire``, a ``take`` or a watch still
-    waits for other clients as long as its groups answer, and notices an outage within twice that time. It
-    does not apply to ``every``, to a submitted ``each``, or to the end of a ``with`` block, which waits at
-    most until its lease ends. Choose a few seconds, so that calls outlast an election.
+    waits for other clients as long as its groups answer, and notices an outage within twice that time.
+    ``call_timeout`` does not apply to ``every``, to a submitted ``each``, or to the end of a ``with`` block,
+    which waits at most until its lease ends. Choose a few seconds, so that calls outlast an election.
 
     A call that acquires something leaves nothing behind if a signal handler raises in it, as Celery's soft
     time limit does, or if another thread closes the client. A handler that raises as a ``with lock:`` block
@@ -84,24 +84,25 @@ def connect(
 
 
 def client_of(attach: Attach, namespace: str = "", call_timeout: Duration | None = None) -> Client:
-    """Returns a client whose sessions begin with ``attach``. That is called once in each process that uses
-    the client. Raises RuntimeError if the client's thread would stand still."""
+    """Creates a blocking client. ``attach`` opens its async client, and is called once in each process that
+    uses the client. Raises RuntimeError in a uWSGI server that would not let the client's thread run."""
     check_uwsgi()
     return Client(Sessions(attach, namespace, call_timeout=check_call_timeout(call_timeout)))
 
 
 def end_with(client: Client, error: Exception) -> None:
-    """Ends a client because of ``error``, from any thread. Calls that wait and later ones raise it, and so
-    does leaving the client's block."""
+    """Closes a client because of ``error``. Any thread may call this. Waiting calls and later calls raise the
+    error, and so does leaving the client's ``with`` block."""
     client._sessions.thread.fail(error)
 
 
 def is_refused(client: Client) -> bool:
-    """Whether no node is connected, and every address has refused when it was last tried."""
+    """Returns whether no node is connected, and every address refused the last connection attempt."""
     return bool(client.failures) and client._sessions.thread.client.driver.core.node_requests.is_refused
 
 
 def mismatch_of(client: Client) -> ClusterMismatch | None:
-    """The error of a client whose addresses another cluster has taken, or None. It does not connect."""
+    """Returns the client's ``ClusterMismatch`` error if a different cluster now answers at its addresses, or
+    else None. Does not connect."""
     running = client._sessions.thread._client
     return None if running is None else running.driver.core.node_requests.mismatch

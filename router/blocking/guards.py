@@ -1,5 +1,5 @@
-"""Refuses processes in which the client's thread would not run. Debuggers and tracers only wrap the start of
-threads, and pass."""
+"""Detects environments in which the client's thread would not run: gevent, eventlet, and uWSGI without
+threads. Debuggers and tracers only wrap the start of threads, so they pass these checks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def check_threads() -> None:
 
 
 def _are_threads_real() -> bool:
-    """Whether the operating system sees a new thread as one of its own."""
+    """Returns whether a new Python thread is a real operating-system thread, and not a green thread."""
     seen: list[int] = []
     probe = threading.Thread(target=lambda: seen.append(threading.get_native_id()), name="quorate probe")
     probe.start()
@@ -43,8 +43,8 @@ def _replaced(what: str, thing: object) -> RuntimeError:
 
 
 def check_uwsgi() -> None:
-    """Raises RuntimeError inside a uWSGI server that lets no other thread run between requests. A probe would
-    not notice that: threads do run during a request."""
+    """Raises RuntimeError inside a uWSGI server that lets no other thread run between requests. Starting a
+    test thread would not detect that: threads do run during a request."""
     try:
         uwsgi: Any = import_module("uwsgi")  # There is such a module only inside uWSGI.
     except ImportError:

@@ -24,10 +24,11 @@ from quorate.router.client.driver import leave_to_parent
 from quorate.router.clocks import steady_seconds
 
 EXIT_SECONDS: Final = 3.0
-"""How long the exit of the interpreter waits for sessions to end. That takes another second at most."""
+"""How long the exit of the interpreter waits for sessions to end. Ending a session takes one more second at
+most."""
 _CLOSER: Final = "quorate closer"
 _LAST: Final = -100
-"""The priority of a finalizer of ``multiprocessing`` that runs after those of the program."""
+"""A ``multiprocessing`` finalizer priority that is low enough to run after the program's own finalizers."""
 
 
 class Running(Protocol):
@@ -37,10 +38,10 @@ class Running(Protocol):
         """Begins to end the session."""
 
     def join(self, seconds: float) -> None:
-        """Waits for the end of the thread."""
+        """Waits up to ``seconds`` for the thread to end."""
 
     def abandon(self) -> None:
-        """Leaves the session to the process that this one was forked from."""
+        """Gives up the session in a forked child, so that the parent process keeps it."""
 
 
 class Renewable(Protocol):
@@ -54,7 +55,7 @@ running_threads: Final[set[Running]] = set()
 """The client threads that run in this process. Each adds and removes itself."""
 _clients: Final[WeakSet[Renewable]] = WeakSet()
 _process: Final = [os.getpid()]
-"""The process for which these clients are."""
+"""The id of the process that the clients belong to, in a list so that it can be replaced after a fork."""
 _noticing: Final = threading.Lock()
 
 
@@ -71,8 +72,8 @@ def _stop_all() -> None:
 
 
 def _stop_in_worker(**_: object) -> None:
-    """Ends all sessions when a worker process exits. If it still has to wait for threads, their calls go on
-    until they have ended."""
+    """Ends all sessions when a worker process exits. If non-daemon threads are still running, the sessions
+    end only after those threads, so that their calls keep working."""
     if _program_threads():
         threading.Thread(target=_stop_after_threads, name=_CLOSER, daemon=False).start()
     else:
@@ -81,19 +82,20 @@ def _stop_in_worker(**_: object) -> None:
 
 def _stop_after_threads() -> None:
     while threads := _program_threads():
-        with suppress(RuntimeError):  # It is about to start.
+        with suppress(RuntimeError):  # join() fails for a thread that has not quite started.
             threads[0].join()
     _stop_all()
 
 
 def _program_threads() -> list[threading.Thread]:
-    """The other threads that keep the process alive."""
+    """Returns the other non-daemon threads, which keep the process alive."""
     own = (get_own_thread(), threading.main_thread())
     return [one for one in threading.enumerate() if not (one.daemon or one in own or one.name == _CLOSER)]
 
 
 def end_with_worker_process() -> None:
-    """Worker processes of ``multiprocessing`` and Celery exit without ``atexit``; they tell in other ways."""
+    """Registers hooks that end the sessions when a ``multiprocessing`` or Celery worker process exits. Such
+    processes do not run ``atexit`` handlers."""
     util: Any = sys.modules.get("multiprocessing.util")
     if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
         util.Finalize(None, _stop_in_worker, exitpriority=_LAST)
@@ -109,12 +111,12 @@ def wait_for_exit() -> None:
 
 
 def renew_after_forks(client: Renewable) -> None:
-    """Makes each forked process renew ``client``, for as long as the program keeps it."""
+    """Registers ``client`` to be renewed in each forked process. The registration is a weak reference."""
     _clients.add(client)
 
 
 def notice_fork() -> None:
-    """Lets all clients start again if this process was forked without Python's knowledge, as uWSGI does."""
+    """Renews all clients if this process was forked without running Python's fork hooks, as uWSGI does."""
     if _process[0] != os.getpid():
         with _noticing:
             if _process[0] != os.getpid():
@@ -132,8 +134,8 @@ def _after_fork() -> None:
 
 
 def _load_for_threads() -> None:
-    """Imports what the client's thread would import later. A process that is forked in the middle of an
-    import has half a module, and a lock that no thread releases."""
+    """Imports the modules that the client's thread would otherwise import lazily. A process that is forked in
+    the middle of an import has a half-initialized module, and an import lock that no thread releases."""
     anyio.get_available_backends()
     import_module("encodings.idna")
     import_module("quorate.primitives.transactions.transaction")

@@ -1,8 +1,8 @@
 """A second connection to a node, on which the calling thread waits for its own answer. Nodes call it *spare*.
 
-A signal's handler may raise anything in that thread, also an ``OSError``, and the program must get it. So the
-thread waits only in ``poll``, where nothing is caught. An error counts as the socket's only if that is
-broken.
+A signal handler may raise anything in that thread, also an ``OSError``, and the program must get it. So the
+thread waits only in ``poll``, where nothing is caught. An error is attributed to the socket only if the
+socket is really broken.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ class UseSession(Exception):
 
 
 class ReadConnection:
-    """One such connection. The client's thread opens it, and then leaves it to the calling threads."""
+    """A second connection to a node, for direct reads. The client's thread opens it, and then only the
+    calling threads use it."""
 
     def __init__(self, peer: tuple[str, int]) -> None:
         """``peer`` is a numeric address. Raises ``OSError``."""
@@ -55,20 +56,21 @@ class ReadConnection:
         self._protocol: Final = Connection(Role.CLIENT)
         self._tls: TlsSession | None = None
         self.is_ready = False
-        """Whether it is open, and no exchange was left unfinished."""
+        """Whether the connection is open, and no request on it was left unanswered."""
         self.answers = 0
 
     async def open(
         self, address: str, identity: tuple[str, Credentials | None, TokenSource | None], cluster_id: bytes
     ) -> bool:
-        """Connects to the node that the session has dialled as ``address``. Returns whether that has worked.
-        If not, the session meets the same problem and reports it, or does without this connection."""
+        """Connects to the node that the session has dialled as ``address``. Returns whether that succeeded. A
+        failure is not reported here: either the session has the same problem and reports it, or it works
+        without this connection."""
         name, credentials, tokens = identity
         with trio.move_on_after(DIAL_SECONDS), suppress(OSError, PermissionDenied, ProtocolError, UseSession):
             token = "" if tokens is None else tokens.token_for(address)
             self._socket.setblocking(False)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._socket.connect_ex(self._peer)  # If it fails, so does the first send.
+            self._socket.connect_ex(self._peer)  # If connecting fails, the first send reports it.
             await trio.lowlevel.wait_writable(self._socket)
             if credentials is not None:
                 tls = TlsSession(credentials, split_address(address)[0])
@@ -89,7 +91,7 @@ class ReadConnection:
 
     def ask(self, frame: bytes, until: float) -> bytes:
         """Sends a frame of requests, and returns the payload of the answers. Raises :class:`UseSession` if
-        the connection fails, or still waits at ``until``."""
+        the connection fails, or if no answer has arrived by the time ``until``."""
         self._send(self._protocol.sending(frame))
         payload = None
         while payload is None:
@@ -104,13 +106,15 @@ class ReadConnection:
             raise UseSession
 
     def _reply(self, wanted: int) -> bytes | None:
-        """Receives once. Returns the payload of a frame of the ``wanted`` kind, if that completes one."""
+        """Reads from the socket once. Returns the payload of a frame of the kind ``wanted`` if the data
+        completes such a frame, or else None."""
         found = None
         try:
             for kind, payload in self._protocol.receive(self._receive()):
                 if kind == wanted:
                     found = payload
-                elif kind not in (FrameKind.LEADERS, FrameKind.MAP):  # The session gets those, too.
+                # Ignore these: the session gets them too.
+                elif kind not in (FrameKind.LEADERS, FrameKind.MAP):
                     raise UseSession
         except ProtocolError as error:
             raise UseSession from error
@@ -136,7 +140,8 @@ class ReadConnection:
             raise
 
     def _check(self, error: OSError) -> None:
-        """Raises :class:`UseSession` if ``error`` is the connection's own."""
+        """Raises :class:`UseSession` if ``error`` comes from the connection, and not from a signal
+        handler."""
         is_broken = any(events & ~select.POLLIN for _, events in self._poll.poll(0))
         if is_broken or isinstance(error, TlsFailed):
             raise UseSession from error

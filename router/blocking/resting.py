@@ -1,7 +1,7 @@
-"""Stops the client's thread between calls in a uWSGI process that will fork workers.
+"""Pauses the client's thread between calls in a uWSGI process that will fork workers.
 
-uWSGI forks without Python's lock, the GIL. If another thread holds it or waits for it at that moment, the
-worker hangs. A client that holds nothing has no lease to renew, so its thread can rest until the next call.
+uWSGI forks without taking the GIL. If another thread holds it or waits for it at that moment, the
+worker hangs. A client that holds nothing has no lease to renew, so its thread can pause until the next call.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _WAIT_SECONDS: Final = 2.0
 
 @cache
 def warn_of_forks() -> None:
-    """Logs once that the thread cannot rest."""
+    """Warns once that the client's thread cannot be paused before uWSGI forks."""
     warn(
         "the client holds, watches or submits something before uWSGI forks; if its thread still runs at a"
         " fork, that worker may hang: start uWSGI with --lazy-apps"
@@ -43,13 +43,14 @@ class Rest:
     """Blocks the client's thread while it has nothing to do."""
 
     def __init__(self, soon: Callable[..., object], is_idle: Callable[[], bool]) -> None:
-        """``soon`` calls functions on that thread, in their order."""
+        """``soon`` schedules functions on the client's thread, which calls them in order."""
         self._soon: Final = soon
         self._is_idle: Final = is_idle
         self._wakes: Final[list[Lock]] = []
 
     def begin(self) -> None:
-        """Returns when the thread rests, or has found that it cannot."""
+        """Asks the client's thread to pause. Returns once the thread is paused, or has found that it is not
+        idle."""
         self.end()
         begun, woken = Lock(), Lock()
         begun.acquire()
@@ -60,14 +61,15 @@ class Rest:
             begun.acquire(timeout=_WAIT_SECONDS)
 
     def end(self) -> None:
-        """Wakes the thread. Call it after giving it work."""
+        """Wakes the paused thread. Call this after giving the thread work."""
         with suppress(IndexError):  # Other threads may empty the list, too.
             while True:
                 self._wakes.pop().release()
 
     def _rest(self, begun: Lock, woken: Lock) -> None:
         if self._is_idle():
-            # One call of C code, so the caller gets the GIL only when this thread no longer wants it.
+            # Do both steps in one call of C code, so that the caller gets the GIL only after this thread has
+            # stopped competing for it.
             list(map(methodcaller("__call__"), (begun.release, woken.acquire)))
         else:
             warn_of_forks()

@@ -22,7 +22,8 @@ class Sessions:
 
     @property
     def thread(self) -> ClientThread:
-        """The thread of this process."""
+        """The client's thread in this process. It is replaced after a fork, or after it has failed to
+        start."""
         notice_fork()
         thread = self._thread
         while (successors := thread.successors) is not None:
@@ -32,7 +33,7 @@ class Sessions:
         return thread
 
     def renew(self) -> None:
-        """Begins anew in a forked process. A closed client stays closed."""
+        """Prepares a new session in a forked process. A closed client stays closed."""
         inherited, self._thread = self._thread, self._new_thread()
         self._thread.is_closed = inherited.is_closed and inherited.successors is None
         inherited.abandon()

@@ -14,8 +14,8 @@ One rule joins the two. Once the work is over, the client acknowledges the call'
 taken, and withdraws them if it is given up.
 
 Each event is a table from the old state to the new one; it cannot happen in a state that the table lacks.
-``call.fate = TAKE[call.fate]`` is atomic without a lock, which a signal's handler could not share: Python
-changes threads and runs handlers only where a function is called or a loop begins again. That is why states
+``call.fate = TAKE[call.fate]`` is atomic without a lock, which a signal handler could not share: Python
+switches threads and runs handlers only where a function is called or a loop begins again. That is why states
 are strings. Hashing an ``Enum`` calls a function. This relies on the GIL, so free-threaded builds of Python
 are not supported.
 """
@@ -38,7 +38,7 @@ END_WITHDRAWAL: Final[dict[Work, Work]] = {
     WITHDRAWING: WITHDRAWN,
     NEW: WITHDRAWN,  # The call never reached the client's thread.
     OVER: WITHDRAWN,  # The session has ended, which has released everything.
-    WITHDRAWN: WITHDRAWN,  # The client's thread was done before the caller asked.
+    WITHDRAWN: WITHDRAWN,  # The client's thread finished the withdrawal before the caller asked for it.
 }
 
 Fate = Literal["offered", "taken", "given up"]

@@ -33,7 +33,7 @@ Arguments = TypeVarTuple("Arguments")
 
 
 class Transacting(Remote):
-    """Changes several primitives at once."""
+    """The part of the blocking client that runs transactions, which change several primitives at once."""
 
     def atomically(
         self,
@@ -43,12 +43,12 @@ class Transacting(Remote):
         timeout: Duration | None = None,
     ) -> A:
         """Runs ``function`` with a :class:`Transaction` and ``args`` in the calling thread, and returns its
-        result. The writes take effect together, and only if nothing that it has read has changed. Otherwise
-        it runs again. So the function may run several times, and plain calls inside it are not part of the
-        transaction.
+        result. The writes take effect together, and only if nothing that the function has read has changed.
+        Otherwise the function runs again. So the function may run several times, and plain calls inside it
+        are not part of the transaction.
 
         ``timeout`` covers all runs, but does not interrupt the function's own code. With 0, the function runs
-        once. The rest is as for the async client."""
+        once. In all other respects, this method works like that of the async client."""
         if self._is_submitting:
             raise TypeError("atomically runs its function in the calling thread: call it directly")
         if isgeneratorfunction(function) or isasyncgenfunction(function):
@@ -130,9 +130,10 @@ class Transacting(Remote):
         across_groups: bool = False,
         timeout: Duration | None = None,
     ) -> tuple[Any, ...]:
-        """Makes up to 64 calls at one moment, all of them or none, and returns the result of each. A step is
+        """Runs up to 64 calls atomically, all of them or none, and returns the result of each. A step is
         ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. With
-        ``across_groups``, the primitives need not be co-located. The rest is as for the async client."""
+        ``across_groups``, the primitives need not be co-located. In all other respects, this method works
+        like that of the async client."""
         inner = [self._inner_step(to_step(one)) for one in steps]
         if across_groups:
             turn = turn_across_groups(one.method for one in inner)
@@ -154,7 +155,9 @@ class Transacting(Remote):
         return Step(owner, getattr(owner, step.method.__name__), arguments, options)
 
     def _inner_argument(self, given: Any) -> Any:
-        """The client's thread must not run what a lazy iterable does, and knows only its own tasks."""
+        """Prepares a step's argument for the client's thread. A lazy iterator is consumed here, so that its
+        code does not run on that thread. Blocking objects in a collection, such as a queue's tasks, are
+        replaced by their async objects."""
         has_tasks = isinstance(given, list | tuple | set) and any(isinstance(one, Remote) for one in given)
         if isinstance(given, Iterator):
             return self._inners(self._copied(given))
@@ -165,7 +168,7 @@ class Transacting(Remote):
 
 
 def _is_held(result: Any) -> bool:
-    """Whether it is a grant or a task, or a list of them."""
+    """Returns whether a step's result is a grant or a queue's task, or a list of them."""
     return isinstance(result[0] if isinstance(result, list) and result else result, holding.Held)
 
 
@@ -206,24 +209,25 @@ class _Calls(atomically.Calls):
 
 
 class MapOf(Generic[V]):
-    """A base of the blocking maps, for type checkers. Their generated module imports this one."""
+    """A base of the blocking maps, for type checkers. This module cannot import the maps, because their
+    generated module imports it."""
 
 
 class ValueOf(Generic[V]):
-    """The same for the blocking value."""
+    """A base of the blocking value class, for type checkers."""
 
 
 class SortedMapOf(Generic[V]):
-    """The same for the blocking sorted map."""
+    """A base of the blocking sorted map, for type checkers."""
 
 
 class CounterOf:
-    """The same for the blocking counter."""
+    """A base of the blocking counter, for type checkers."""
 
 
 class Transaction:
-    """The argument of the function that :meth:`Client.atomically` runs. It is like the async client's,
-    without ``await``. Only that function's thread may use it."""
+    """The argument of the function that :meth:`Client.atomically` runs. It works like the async client's
+    ``Transaction``, without ``await``. Only that function's thread may use it."""
 
     def __init__(self, client: Transacting, inner: atomically.Transaction) -> None:
         self._client: Final = client
@@ -248,7 +252,8 @@ class Transaction:
         return run_here(self._inner.get(_async(handle), key, default))
 
     def get_many(self, handle: MapOf[V], keys: Iterable[Key]) -> dict[Key, V]:
-        """Like :meth:`get` for several keys, which it reads concurrently. Returns those that have entries."""
+        """Like :meth:`get` for several keys, which it reads concurrently. Returns the values by key, for the
+        keys that have entries."""
         return run_here(self._inner.get_many(_async(handle), keys))
 
     def range(
@@ -259,7 +264,8 @@ class Transaction:
         *,
         prefix: str | bytes | None = None,
     ) -> list[tuple[Key, V]]:
-        """Returns the keys and values of a range. The commit requires that none has changed, come or gone."""
+        """Returns the keys and values of a range. The commit requires that no entry in the range was changed,
+        added or removed."""
         return run_here(self._inner.range(_async(handle), start, end, prefix=prefix))
 
     @overload
@@ -277,7 +283,8 @@ class Transaction:
     @overload
     def put(self, handle: ValueOf[V], value: V, /, *, ttl: Duration | None = None) -> None: ...
     def put(self, handle: Any, /, *key_and_value: Any, **options: Any) -> None:
-        """Sets the entry at the commit, to the value as it is now."""
+        """Sets the entry when the transaction commits. The value is captured now, so later changes to it have
+        no effect."""
         self._inner.put(_async(handle), *key_and_value, **options)
 
     @overload
@@ -298,5 +305,6 @@ class Transaction:
 
 
 def _async(handle: Any) -> Any:
-    """The async handle of a blocking one. The async transaction refuses anything else."""
+    """Returns the async handle that a blocking handle wraps. Other values are returned unchanged, for the
+    async transaction to reject."""
     return handle._find() if isinstance(handle, Remote) else handle

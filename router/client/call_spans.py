@@ -1,4 +1,4 @@
-"""Spans of a client's calls, by OpenTelemetry. Imported only by clients that trace."""
+"""OpenTelemetry spans for a client's calls. Only clients that trace import this module."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ A = TypeVar("A", Answer, Answer | None)
 
 
 class CallSpan:
-    """The span of one call. The session core tells it when a request leaves."""
+    """The span of one call. The session core notifies it each time that the call's request is sent."""
 
     __slots__ = ("_address", "_began_ns", "_context", "_sends", "_sent_ns", "_span", "_tracer")
 
@@ -41,13 +41,14 @@ class CallSpan:
         self._address = ""
 
     def sent(self, address: str) -> bytes:
-        """The call's request leaves for a node. Returns the context that the node gets."""
+        """Records that the call's request is being sent to a node. Returns the encoded trace context to send
+        with it."""
         self._sent_ns, self._address = time.time_ns(), address
         self._sends += 1
         return self._context
 
     def end(self, error: BaseException | None = None) -> None:
-        """The call has an outcome, or was cancelled."""
+        """Ends the span, because the call has an outcome or was cancelled."""
         span = self._span
         if self._sends:
             way = self._tracer.start_span(
@@ -72,15 +73,16 @@ class CallTracer:
     __slots__ = ("_share", "_tracer")
 
     def __init__(self, share: Any) -> None:
-        """``share``: how many of the calls begin a trace of their own. Calls within a span of the program
-        belong to that span's trace, if that is sampled. Raises ValueError."""
+        """``share`` is the fraction of calls that start a trace of their own. Calls within a span of the
+        program belong to that span's trace, if the trace is sampled. Raises ValueError."""
         if isinstance(share, bool) or not isinstance(share, (int, float)) or not 0 <= share <= 1:
             raise ValueError(f"tracing is the share of calls to trace, from 0 to 1, not {share!r}")
         self._share: Final = float(share)
         self._tracer: Final = tracer()
 
     def follow(self, call: Call, outcome: Awaitable[A]) -> Awaitable[A]:
-        """Traces a call that was just started, or returns ``outcome`` unchanged."""
+        """Starts a span for a call that was just started, and returns an awaitable that ends the span.
+        Returns ``outcome`` unchanged if the call is not traced."""
         current = trace.get_current_span().get_span_context()
         if current.is_valid:
             is_traced = bool(current.trace_flags & TraceFlags.SAMPLED)

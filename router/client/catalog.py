@@ -27,20 +27,20 @@ class Listing(NamedTuple):
 
     name: str
     type: str
-    """The name of the client's method that opens it, such as ``map``."""
+    """The primitive's type, as the name of the client's method that opens it, such as ``map``."""
     created: int
-    """The revision at which it was created."""
+    """The revision at which the primitive was created."""
     partitions: int
-    """0 for a primitive that is not partitioned."""
+    """The number of partitions; 0 for a primitive that is not partitioned."""
 
     @property
     def together(self) -> str | None:
-        """The key that co-locates it with other primitives, or None."""
+        """The key that co-locates the primitive with others, or None."""
         return split_name(self.name)[0]
 
     @property
     def own_name(self) -> str:
-        """Its name without that key."""
+        """The primitive's name without the co-location key."""
         return split_name(self.name)[1]
 
 
@@ -52,13 +52,13 @@ class _Pages:
     def __init__(self, group: GroupId, after: str) -> None:
         self.group: Final = group
         self.found: list[Listed] = []
-        """In reverse order, so that ``pop()`` gives the next."""
+        """The fetched entries in reverse order, so that ``pop()`` returns the next one."""
         self.after = after
 
 
 @uninterrupted
 class Catalog:
-    """The names that a client can see."""
+    """Lists, looks up and deletes the primitives that a client can see."""
 
     __slots__ = ("_driver",)
 
@@ -82,9 +82,10 @@ class Catalog:
             for holder in own:
                 holder.is_deleting = False
         driver.core.catalog.forget(ref)
-        with suppress(QuorateError):  # The deletion has succeeded, and the client goes on letting go.
+        # The deletion has succeeded; the client keeps releasing its holds anyway.
+        with suppress(QuorateError):
             for place in places:
-                while place.call is not None:  # One more LET_GO is answered behind the one under way.
+                while place.call is not None:  # A further LET_GO is answered after the one in progress.
                     await driver.outcome(driver.holds.request(driver.begin(), place, SessionOp.LET_GO))
         return answer is not None and answer.code == Code.OK
 
@@ -121,7 +122,8 @@ class Catalog:
                 raise Unavailable("no node was reached yet")
             previous, listed_by = listed_by, shard_map
             if previous is not shard_map and (previous is None or previous.moved_slots(shard_map)):
-                # Names have moved to other groups: go on behind the last one with the pages of all groups.
+                # Names have moved to other groups: fetch new pages from all groups, starting after the last
+                # name that was yielded.
                 every = [
                     _Pages(GroupId(group), last)
                     for group in sorted(set(shard_map.owners))
@@ -136,7 +138,7 @@ class Catalog:
             one = first.found.pop()
             if not first.found and first.after:
                 await self._fetch([first], space, wanted, number)
-            if one.name != last:  # On its way, a name may be in two groups.
+            if one.name != last:  # While its slot moves, a name may be listed by two groups.
                 last = one.name
                 yield one
 
@@ -162,7 +164,8 @@ class Catalog:
             # A group that was removed meanwhile would never answer. Its names are in other groups now.
             groups = {} if core.shard_map is None else core.shard_map.groups
             every = [pages for pages in every if not pages.found and pages.after and pages.group in groups]
-        # A name that moved meanwhile may be missing in both groups.
+        # A name that moved meanwhile may be missing from both groups' pages. Refresh the shard map, so that
+        # the caller notices the move.
         driver.begin()
         await driver.outcome(core.node_requests.shard_map(everywhere=True))
 

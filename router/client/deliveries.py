@@ -1,8 +1,8 @@
-"""Grants on their way from the client's task to another thread.
+"""Tracks grants that are being handed from the client's task to another thread.
 
 The client acknowledges a grant, such as a queue's element or a lock, once its caller has it. Until then it
-can withdraw the call. If the caller is a task, the client knows when that has the grant. The blocking client
-makes calls for other threads, and a :class:`Delivery` says when they have the result.
+can withdraw the call. If the caller is a task, the client knows when the task has the grant. The blocking
+client makes calls for other threads, and a :class:`Delivery` says when they have the result.
 """
 
 from __future__ import annotations
@@ -19,14 +19,15 @@ class Driver(Protocol):
 
     @property
     def core(self) -> SessionCore:
-        """The session."""
+        """The session core."""
 
     async def await_withdrawal(self, withdrawal: Call | None) -> None:
-        """Waits for a withdrawal."""
+        """Waits until a call's withdrawal is complete."""
 
 
 class Delivery:
-    """The grants of one task's calls, until their receiver has them."""
+    """Collects the grants of one task's calls until their receiver has taken them. They are then
+    acknowledged, or else withdrawn."""
 
     __slots__ = ("_grants",)
 
@@ -42,7 +43,7 @@ class Delivery:
         self._grants.append((driver, call))
 
     def acknowledge(self) -> None:
-        """The receiver has everything."""
+        """Acknowledges all collected grants, because the receiver has taken them."""
         grants, self._grants = self._grants, []
         for driver, call in grants:
             driver.core.collect(call)
@@ -56,4 +57,5 @@ class Delivery:
 
 
 DELIVERY: Final[LoopVar[Delivery]] = LoopVar("quorate delivery")
-"""Where the present task's grants go. None: the task itself is the receiver."""
+"""The :class:`Delivery` that collects the current task's grants. None means that the task itself is the
+receiver."""

@@ -1,5 +1,5 @@
-"""Where spans go: to the program's own OpenTelemetry setup, or by OTLP over HTTP, as the standard environment
-variables say. Imported only by clients and nodes that trace."""
+"""Chooses where spans are exported: to the program's own OpenTelemetry setup, or by OTLP over HTTP, as the
+standard environment variables configure it. Only clients and nodes that trace import this module."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ _EXPORTER: Final = "OTEL_TRACES_EXPORTER"
 
 
 def tracer(attributes: tuple[tuple[str, str], ...] = ()) -> trace.Tracer:
-    """The tracer for Quorate's spans. ``attributes`` describe the process if the program has not set up
-    OpenTelemetry itself. Raises ValueError if the environment asks for another way to export."""
+    """Returns the tracer for Quorate's spans. ``attributes`` describe the process if the program has not set
+    up OpenTelemetry itself. Raises ValueError if the environment asks for another way to export."""
     return tracer_provider(attributes).get_tracer(NAME)
 
 
 def tracer_provider(attributes: tuple[tuple[str, str], ...] = ()) -> trace.TracerProvider:
-    """The program's own provider, or Quorate's for such a process."""
+    """Returns the program's own tracer provider if it has set one. Otherwise returns a provider that Quorate
+    creates, with ``attributes`` describing the process."""
     provider = trace.get_tracer_provider()
     if isinstance(provider, trace.ProxyTracerProvider):  # The program has set none.
         return _own_provider(attributes)
@@ -40,7 +41,7 @@ def _own_provider(attributes: tuple[tuple[str, str], ...]) -> TracerProvider:
         protocol = os.environ.get(variable, "").strip()
         if protocol not in ("", "http/protobuf"):
             raise ValueError(f"{variable}={protocol}: Quorate exports by http/protobuf")
-    given = OTELResourceDetector().detect()  # The environment comes first.
+    given = OTELResourceDetector().detect()  # Attributes from the environment take precedence.
     provider = TracerProvider(resource=Resource.create(dict(attributes)).merge(given))
     if exporter == "otlp":
         from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter

@@ -1,7 +1,8 @@
 """Listing and deleting namespaces.
 
 The cluster keeps no record of a namespace: it exists while it has a primitive. So the client asks each group
-which ones its names belong to, and deletes one by deleting each of its primitives in the ordinary way.
+which namespaces its names belong to, and deletes a namespace by deleting each of its primitives in the
+ordinary way.
 """
 
 from __future__ import annotations
@@ -26,27 +27,27 @@ from quorate.router.session.calls import Call
 from quorate.router.shardmap import ShardMap
 
 DELETED_AT_ONCE: Final = 256
-"""Deletions of primitives without partitions that are under way at a time."""
+"""The maximum number of deletions of unpartitioned primitives that are in progress at a time."""
 PARTITIONED_WEIGHT: Final = 16
-"""One with partitions counts as so many. A node carries out only 32 of those at a time, and lets further ones
-wait for a second."""
+"""The deletion of a partitioned primitive counts as this many deletions. A node runs only 32 such deletions
+at a time, and delays further ones by a second."""
 _NO_GROUP: Final = "there is no group"
 _NO_OPERATION: Final = "there is no operation"
-"""How nodes begin these refusals."""
+"""The prefixes of a node's error messages for an unknown group and an unknown operation."""
 
 
 class Namespace(NamedTuple):
     """A namespace in the list of :meth:`Client.namespaces`."""
 
     name: str
-    """Empty for the default namespace."""
+    """The namespace's name; empty for the default namespace."""
     primitives: int
-    """How many primitives it has."""
+    """The number of primitives in the namespace."""
 
 
 @uninterrupted
 class Namespaces:
-    """The namespaces of a client's cluster."""
+    """Lists and deletes the namespaces of a client's cluster."""
 
     __slots__ = ("_driver",)
 
@@ -100,7 +101,8 @@ class Namespaces:
     async def _take_page(
         self, group: GroupId, call: Call, counted: Counter[str], start: bytes
     ) -> bytes | None:
-        """Adds the page that begins at ``start``. Returns where to ask next; None if the group is done."""
+        """Waits for a group's page that begins at ``start``, and adds its counts to ``counted``. Returns the
+        start of the page to request next, or None if the group is done."""
         try:
             answer = await self._driver.outcome(call)
         except (Unavailable, Overloaded):
@@ -112,8 +114,8 @@ class Namespaces:
             if not str(error).startswith(_NO_GROUP):
                 raise
             if group not in (await self._shard_map()).groups:
-                return None  # Its slots have moved, so another count follows.
-            answer = None  # The group is new to the node that was asked.
+                return None  # The group was removed. Its slots have moved, so the caller counts again.
+            answer = None  # The node that was asked does not know this group yet.
         if answer is None:
             await anyio.sleep(PAUSE_S)
             return start
@@ -143,8 +145,9 @@ class Namespaces:
             async with aclosing(catalog.listed(space, "", 0)) as names:
                 async for one in names:
                     ref = Reference(space, one.name, one.type, None, None)
-                    if driver.holds.of((space, one.name)):  # This client has to let go of it, too.
-                        with suppress(TypeMismatch):  # As in _has_deleted.
+                    # This client holds the primitive, and must release it too.
+                    if driver.holds.of((space, one.name)):
+                        with suppress(TypeMismatch):  # Another client has deleted it and reused the name.
                             deleted += await catalog.delete(ref)
                         continue
                     weight = PARTITIONED_WEIGHT if one.partitions else 1

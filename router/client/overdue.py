@@ -1,10 +1,11 @@
 """Finds the requests that the cluster leaves unanswered, but not those that wait for other clients.
 
 A request is overdue after ``call_timeout`` seconds. But a request for a grant or a watch may be silent for
-hours on a healthy cluster. So the client *probes* their groups with a linearizable query, and they are
-overdue only if that is. A lease would be too slow a sign, and a client that only watches has none.
+hours on a healthy cluster. So the client *probes* their groups with a linearizable query, and such a request
+is overdue only if the probe is. Lease renewals would reveal an outage too slowly, and a client that only
+watches has no lease.
 
-Calls set no timers. The client looks at all requests ten times in each ``call_timeout``.
+Calls set no timers. The client polls all requests ten times in each ``call_timeout``.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ _PAUSE_SECONDS_MIN: Final = 0.01
 
 
 def check_call_timeout(timeout: Any) -> float | None:
-    """Returns its seconds. Raises ValueError unless it is None, or finite and above 0."""
+    """Returns a ``call_timeout`` in seconds, or None for None. Raises ValueError unless it is None, or finite
+    and above 0."""
     seconds: Any = to_seconds(timeout)
     is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
     if seconds is not None and not (is_number and 0 < seconds < math.inf):
@@ -44,35 +46,37 @@ class Wait(NamedTuple):
     waiter: Any
     awaited: Any
     is_in_line: bool
-    """Whether other clients may delay it."""
+    """Whether the request may legitimately be waiting for other clients, as for a lock."""
     is_unanswered: bool
-    """Whether it has waited for the cluster since the previous look."""
+    """Whether the request has been waiting for the cluster's answer since the previous poll."""
     is_overdue: bool
 
 
 class Overdue:
-    """Watches the requests of one client. Call :meth:`look` after each ``pause_s``."""
+    """Detects the overdue requests of one client. Call :meth:`look` every ``pause_s`` seconds."""
 
     def __init__(self, seconds: float, driver: ClientDriver) -> None:
         self.seconds: Final = seconds
         self.pause_s: Final = max(seconds / _LOOKS, _PAUSE_SECONDS_MIN)
         self._driver: Final = driver
         self._now = 0.0
-        """Not the clock's time: after a pause of this process, answers may still be unread."""
+        """A virtual time that advances by ``pause_s`` with each poll. The real clock would mislead after this
+        process was paused, when answers may have arrived but are still unread."""
         self._since: dict[tuple[object, object, bool], float] = {}
-        """When a waiter was first seen to wait for a request or a watch. The flag says whether other clients
-        may delay that: a long wait for them must not count once the request is sent anew."""
+        """When a waiter was first seen to wait for a request or a watch. The flag in the key says whether
+        other clients may delay the request: a long wait for them must not count once the request is sent
+        again."""
         self._probes: dict[int, _Probe] = {}
         """The last probe of each group that calls wait for."""
 
     def look(self) -> list[Wait]:
-        """Returns the present waits."""
+        """Advances the time by ``pause_s``, sends any probes that are due, and returns the current waits."""
         now = self._now = self._now + self.pause_s
         before, self._since = self._since, {}
         probes, self._probes = self._probes, {}
         waits: list[Wait] = []
         for waiters, awaited, slots in self._waits():
-            # A list, since every group has to be probed.
+            # Build a list, so that any() cannot short-circuit: every group has to be probed.
             is_silent = not slots or any([self._is_silent(now, slot, probes) for slot in slots])  # noqa: C419
             for waiter in waiters:
                 key = waiter, awaited, bool(slots)
@@ -84,8 +88,8 @@ class Overdue:
         return waits
 
     def _waits(self) -> Iterator[tuple[Collection[Any], object, list[int]]]:
-        """Yields each request or watch with the calls that wait for it. The slots are those to probe, if
-        other clients may delay it."""
+        """Yields each request or watch with the calls that wait for it, and with the slots to probe. There
+        are slots to probe only if other clients may delay the request or watch."""
         requests, watches = self._driver.awaited()
         for request in requests:
             if request.waiters:
@@ -96,14 +100,14 @@ class Overdue:
                 yield watch.waiters, watch, watch.slots()
 
     def _is_silent(self, now: float, slot: int, earlier: dict[int, _Probe]) -> bool:
-        """Whether the probe of a slot's group is overdue. Takes it from ``earlier``, or sends the next
-        one."""
+        """Returns whether the probe of a slot's group is overdue. Reuses the group's probe from ``earlier``,
+        or sends a new probe if one is due."""
         driver = self._driver
         assert driver.core.shard_map is not None
         group = driver.core.shard_map.group(slot)
         probe = self._probes.get(group) or earlier.pop(group, None)
         if probe is None or (probe.request.done and now >= probe.sent + self.seconds / 2):
-            with suppress(ClientClosed, Overloaded):  # The next look tries again.
+            with suppress(ClientClosed, Overloaded):  # The next poll tries again.
                 probe = _Probe(driver.core.catalog.probe(driver.begin(), slot), now)
                 driver.follow(probe.request, lambda _: None)
         if probe is None:
@@ -113,14 +117,15 @@ class Overdue:
 
 
 class RequestTimeouts:
-    """The ``call_timeout`` of an async client, whose driver calls :meth:`look`."""
+    """Enforces the ``call_timeout`` of an async client. Its driver calls :meth:`look` periodically."""
 
     def __init__(self, seconds: float, driver: ClientDriver) -> None:
         self._overdue: Final = Overdue(seconds, driver)
         self._driver: Final = driver
 
     def look(self) -> int:
-        """Raises TimeoutError in the tasks of overdue requests. Returns its pause in milliseconds."""
+        """Raises TimeoutError in the tasks of overdue requests. Returns the milliseconds until it should be
+        called again."""
         overdue, driver = self._overdue, self._driver
         for wait in overdue.look():
             if wait.is_overdue:

@@ -21,13 +21,15 @@ from quorate.primitives.types.map.handle import Map
 
 RANGES_MAX: Final = 32
 _SLEEP_SECONDS_MAX: Final = 5.0
-"""The host's clock may be corrected during a sleep."""
+"""The longest sleep before the clock is read again, because the host's clock may be corrected during a
+sleep."""
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
-    """Returns sorted pairs of a first and a last number that also cover ``number``. If there are too many,
-    the shortest gap is closed: it is a missed period, or leads to those of a clock that is barely wrong."""
+    """Adds period ``number`` to ``ranges``, which are [first, last] pairs, and returns the sorted, merged
+    ranges. If there are more than ``RANGES_MAX``, the shortest gap is closed. Such a gap is a missed period,
+    or lies before the periods that a slightly wrong clock has claimed."""
     merged: list[list[int]] = []
     for first, last in sorted([*ranges, [number, number]]):
         if merged and first <= merged[-1][1] + 1:
@@ -41,31 +43,32 @@ def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
 
 
 class Periods(Items[datetime]):
-    """The periods that this program gets."""
+    """An async iterator over the periods that this program claims."""
 
     __slots__ = ("_claims", "_id", "_period_ms", "_problem", "_seen")
 
     MAY_WAIT: Final = False
-    """Blocking clients claim no period in advance."""
+    """Tells blocking clients not to prefetch, which would claim a period in advance."""
 
     def __init__(self, claims: Map[Any], period_ms: int) -> None:
         super().__init__()
         self._claims: Final = claims
         self._period_ms: Final = period_ms
         self._id = os.urandom(8).hex()
-        """Lets it recognize its own claim, if a cancellation or an outage has hidden the outcome. Each claim
-        has another, since a clock that is set back shows the same period again."""
+        """A random id by which this iterator recognizes its own claim if a cancellation or an outage has
+        hidden the outcome. Each claim gets a new id, since a clock that is set back shows the same period
+        again."""
         self._seen: int | None = None
-        """The last period that it got, or found taken."""
+        """The last period that this iterator claimed, or found claimed by another program."""
         self._problem: type[Exception] | None = None
 
     def _read_clock(self) -> tuple[int, float]:
-        """Returns the present period's number, and the seconds until the next."""
+        """Returns the current period's number, and the seconds until the next period."""
         number, past_ms = divmod(time.time() * 1000, self._period_ms)
         return int(number), (self._period_ms - past_ms) / 1000
 
     async def _next(self) -> datetime:
-        WAITERS.set(None)  # No `call_timeout` of a blocking client ends this wait.
+        WAITERS.set(None)  # Exempt this wait from a blocking client's `call_timeout`.
         while True:
             number, left_s = self._read_clock()
             if number == self._seen:
@@ -77,7 +80,8 @@ class Periods(Items[datetime]):
                     return _EPOCH + timedelta(milliseconds=number * self._period_ms)
 
     async def _try_claim(self, number: int) -> bool | None:
-        """Returns whether this program has the period; None if that is not known yet."""
+        """Tries to claim period ``number``. Returns whether this program got it, or None if the attempt must
+        be repeated."""
         try:
             is_own = await self._claim(number)
         except QuorateError as error:
@@ -99,7 +103,8 @@ class Periods(Items[datetime]):
         if any(first <= number <= last for first, last in known["periods"]):
             return bool(known["last"] == claim)
         ranges = add_period(known["periods"], number)
-        # A full quota permits only values that do not grow, so copies of a range fill the unused places.
+        # A namespace at its quota permits only values that do not grow. So pad the list to a fixed length
+        # with copies of the last range.
         value = {"periods": ranges + ranges[-1:] * (RANGES_MAX - len(ranges)), "last": claim}
         if entry is None:
             return await self._claims.put_if_absent(self._period_ms, value) or None

@@ -1,4 +1,5 @@
-"""Runs a blocking function in a thread that cannot outlast the block around its caller."""
+"""Runs a blocking function in a thread, and makes sure that the caller's enclosing block does not end before
+the function does."""
 
 from __future__ import annotations
 
@@ -73,7 +74,8 @@ async def _wait_for(
     except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
         if outcome.cancel():
             raise
-        first = error  # anyio would take any cancellation that is raised in this clause for its own.
+        # Raise it later: anyio would mistake any cancellation that is raised inside this clause for its own.
+        first = error
     else:
         return outcome.result()
     thread_calls.is_cancelled[outcome] = True
@@ -86,11 +88,13 @@ async def _wait_for(
         last = await _wait_despite_cancellation(ended)
         if (failure := outcome.exception()) is not None:
             warn(f"the function of a cancelled run_in_thread failed:\n{''.join(format_exception(failure))}")
-    raise last or first  # A cancel scope would catch its own cancellation, and the later one would be lost.
+    # Prefer the later cancellation: a cancel scope would swallow the first, and the later one would be lost.
+    raise last or first
 
 
 async def _wait_despite_cancellation(event: anyio.Event) -> BaseException | None:
-    """Returns the last interruption that has passed the shield: ``Task.cancel``, or Ctrl-C under trio."""
+    """Waits for ``event`` even if the task is cancelled. Returns the last interruption that got through the
+    shield (``Task.cancel``, or Ctrl-C under trio), or None."""
     last: BaseException | None = None
     with anyio.CancelScope(shield=True):
         while not event.is_set():

@@ -1,4 +1,4 @@
-"""Keeps the timers of many clients with one trio deadline.
+"""Runs the timers of many clients with one trio deadline.
 
 A deadline of its own would cost a client a cancel scope, an exception and a task switch at each expiry.
 """
@@ -18,25 +18,26 @@ from quorate.router.interrupts import uninterrupted
 
 @uninterrupted
 class Timers:
-    """Calls functions at times of trio's clock, while a task is in :meth:`run`."""
+    """Calls functions when their timers expire by trio's clock, as long as a task is running :meth:`run`."""
 
     def __init__(self) -> None:
         self._heap: Final[list[tuple[float, int]]] = []
-        """Deadlines and numbers of timers, including cancelled ones."""
+        """A heap of (deadline, timer number), which may still include cancelled timers."""
         self._pending: Final[dict[int, Callable[[], None]]] = {}
         self._numbers: Final = count(1)
         self._now: Final = trio.lowlevel.current_clock().current_time
         self._sleep: trio.CancelScope | None = None
 
     def start(self, seconds: float, expire: Callable[[], None]) -> int:
-        """Calls ``expire`` after ``seconds``; it must neither block nor raise. Returns the timer's number."""
+        """Starts a timer that calls ``expire`` after ``seconds``. That function must neither block nor raise.
+        Returns the timer's number."""
         heap, pending = self._heap, self._pending
         if len(heap) > 4 * len(pending) + 16:
             heap[:] = sorted(timer for timer in heap if timer[1] in pending)
         deadline, number = self._now() + seconds, next(self._numbers)
         pending[number] = expire
         heappush(heap, (deadline, number))
-        while heap[0][1] not in pending:  # Waking up for a cancelled timer would cost more.
+        while heap[0][1] not in pending:  # Drop cancelled timers now: waking up for them would cost more.
             heappop(heap)
         if self._sleep is not None and heap[0][0] != self._sleep.deadline:
             self._sleep.deadline = heap[0][0]

@@ -1,4 +1,4 @@
-"""A watch as handles use it: one task takes events, and sleeps while there are none."""
+"""The client's watch, as handles use it: one task takes events, and sleeps while there are none."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.router.session.watching.streams import SessionWatch
 from quorate.router.slots import slot_of_name
 
 _BATCH_MAX: Final = 64
-"""After this many events in a row, other tasks get a turn."""
+"""After this many events in a row, the watch lets other tasks run."""
 
 
 @uninterrupted
@@ -49,14 +49,16 @@ class ClientWatch:
         self._batch = 0
         self._closed = False
         self._is_in_call = False
-        """Whether a call waits for the watch, and not a loop."""
+        """Whether the current wait is part of a single call, which can be interrupted, and not of an ``async
+        for`` loop."""
         self._interruption: Exception | None = None
         self._thread: Final = get_ident()
         self.waiters: set[Any] | None = None
-        """While a task waits for the watch: the blocking calls that wait for that task."""
+        """The blocking calls that depend on the task that is waiting for this watch; None while no task
+        waits."""
 
     def slots(self) -> list[int]:
-        """The slots whose groups it needs; none until it has begun."""
+        """Returns the slots whose groups the watch depends on; an empty list until the watch has started."""
         watch, shard_map = self._watch, self._driver.core.shard_map
         if watch is None or shard_map is None or not watch.is_live:
             return []
@@ -155,7 +157,8 @@ class ClientWatch:
             raise self._interruption
 
     def interrupt(self, error: Exception) -> None:
-        """Raises ``error`` in a call that waits for the watch. A loop waits on."""
+        """Raises ``error`` in a call that waits for the watch. An ``async for`` loop over the watch keeps
+        waiting."""
         if self._is_in_call:
             self._interruption = error
             self.wake()
@@ -165,6 +168,6 @@ class ClientWatch:
         self._sleeper.wake()
 
     def close(self) -> None:
-        """The client was closed: the task that waits gets an error."""
+        """Ends the watch because the client was closed. A waiting task gets ``ClientClosed``."""
         self._closed = True
         self.wake()

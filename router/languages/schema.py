@@ -20,35 +20,38 @@ SCALARS: Final = {
     "position": "string",
     "held": "int64",
 }
-"""The types of fields that are no messages, each with its type in Protocol Buffers. Keys and values are
+"""The types of fields that are not messages, each with its type in Protocol Buffers. Keys and values are
 CBOR. Infinite seconds mean "never". ``held`` is the id of something that the session holds."""
 
 Label = Literal["one", "optional", "list", "dict"]
-"""A ``dict`` is a list of pairs."""
+"""The cardinality of a field. A ``dict`` is encoded as a list of pairs."""
 Kind = Literal["plain", "taking", "listing", "pulling", "watching", "session"]
 """How a method is called; ``docs/use/languages.md`` describes each kind."""
 
 
 class Field(msgspec.Struct, omit_defaults=True):
-    """A field of a message. A request's first one is ``target``, and a response's is ``result``."""
+    """A field of a message. The first field of a request is ``target``, and the first field of a response is
+    ``result``."""
 
     name: str
     type: str
-    """One of ``SCALARS``, or the name of a message."""
+    """The field's type: one of ``SCALARS``, or the name of a message."""
     label: Label = "one"
     number: int = 0
     doc: str = ""
     since: int = 0
-    """The API version that added it to an existing request. An older service would silently ignore it."""
+    """The API version that added this field to an existing request. An older service would silently ignore
+    the field."""
 
 
 class Message(msgspec.Struct, omit_defaults=True):
-    """A message."""
+    """A message type of the gRPC API."""
 
     name: str
     role: Literal["request", "response", "target", "record", "pair", "union", "held", "event", "session"]
-    """A ``union`` has at most one of its fields. ``held`` describes a grant, and has a service of its name.
-    Programs that use a client never see those of the ``session``."""
+    """What the message is used for. A ``union`` has at most one of its fields set. A ``held`` message
+    describes a grant, and has a service of the same name. ``session`` messages are internal, so programs that
+    use a client never see them."""
     fields: list[Field]
     doc: str = ""
 
@@ -57,17 +60,18 @@ class Method(msgspec.Struct, omit_defaults=True):
     """A method of a service."""
 
     name: str
-    """As in Python."""
+    """The method's name in the Python API."""
     kind: Kind
     request: str
     response: str
     splits: str = ""
-    """A list that clients may divide among several calls. They add up or join the results."""
+    """The name of a list argument that clients may split across several calls, whose results they then add up
+    or concatenate. Empty if there is none."""
     doc: str = ""
 
 
 class Service(msgspec.Struct, omit_defaults=True):
-    """The methods of one Python class."""
+    """A gRPC service, which has the methods of one Python class."""
 
     name: str
     target: str
@@ -80,7 +84,7 @@ class Service(msgspec.Struct, omit_defaults=True):
     doc: str = ""
 
     def path(self, method: Method) -> str:
-        """The name of a method in gRPC."""
+        """Returns the full gRPC path of a method of this service."""
         return f"/{PACKAGE}.{self.name}Service/{camel(method.name)}"
 
 
@@ -90,24 +94,27 @@ class Schema(msgspec.Struct, omit_defaults=True):
     services: list[Service]
     messages: dict[str, Message]
     errors: dict[str, str]
-    """Each kind of error, with the more general kind that it belongs to; empty if there is none."""
+    """Maps each kind of error to the more general kind that it belongs to, or to an empty string if there is
+    none."""
     error_docs: dict[str, str] = {}
 
     def api_version(self) -> int:
-        """The number that a service reports, so that clients know which request fields it understands."""
+        """Returns the API version that a service reports, so that clients know which request fields it
+        understands."""
         return max(field.since for message in self.messages.values() for field in message.fields)
 
 
 def camel(name: str) -> str:
-    """``PutIfAbsent`` for ``put_if_absent``."""
+    """Converts a snake_case name to PascalCase: ``put_if_absent`` becomes ``PutIfAbsent``."""
     return "".join(part[:1].upper() + part[1:] for part in name.split("_"))
 
 
 def streams(kind: Kind) -> tuple[bool, bool]:
-    """Whether a method takes a stream, and whether it returns one."""
+    """Returns whether a method of this kind takes a request stream, and whether it returns a response
+    stream."""
     return kind in ("taking", "pulling", "session"), kind != "plain"
 
 
 def load() -> Schema:
-    """The committed schema. It has no comments."""
+    """Loads the schema from the committed file ``schema.generated.json``, which has no doc texts."""
     return msgspec.json.decode(FILE.read_bytes(), type=Schema)

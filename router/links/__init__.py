@@ -1,1 +1,1 @@
-"""Connections and their bytes: over TCP or TLS, under trio or asyncio, or within one process."""
+"""Byte-stream connections: over TCP or TLS, under trio or asyncio, or within one process."""

@@ -16,8 +16,8 @@ from quorate.router.tls.tlssession import TlsSession
 
 
 def runs_here(loop: asyncio.AbstractEventLoop) -> bool:
-    """Whether ``loop`` runs the caller. If not, the caller may be in another thread, or Python closes a
-    coroutine that the program has abandoned."""
+    """Returns whether the caller is running in ``loop``. If not, the caller may be in another thread, or
+    Python may be closing a coroutine that the program has abandoned."""
     try:
         return asyncio.get_running_loop() is loop
     except RuntimeError:
@@ -25,7 +25,7 @@ def runs_here(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 class AsyncioLink(asyncio.Protocol):
-    """One end of a connection. Calls back for everything that happens."""
+    """One end of a connection. It reports received data and the end of the connection through callbacks."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
@@ -34,7 +34,7 @@ class AsyncioLink(asyncio.Protocol):
         self._early: list[bytes] = []
         self._reason: str | None = None
         self.closed: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
-        """Done once the socket is closed."""
+        """A future that completes once the socket is closed."""
 
     def start(self, received: Callable[[bytes], None], ended: Callable[[str], None]) -> None:
         """Calls ``received`` with all data from now on, and ``ended`` once, with the reason, when the other
@@ -47,8 +47,8 @@ class AsyncioLink(asyncio.Protocol):
             ended(self._reason or "closed")
 
     def send(self, data: bytes) -> bool:
-        """Sends ``data`` or queues it; never blocks. Returns False if the connection is gone, or is given up
-        because too much waits."""
+        """Sends ``data`` or queues it; never blocks. Returns False if the connection is gone, or is aborted
+        because too much unsent data is queued."""
         transport = self._transport
         if transport is None or transport.is_closing():
             return False
@@ -61,7 +61,8 @@ class AsyncioLink(asyncio.Protocol):
         return True
 
     def close(self) -> None:
-        """Closes the connection, and drops unsent data. Calls ``ended`` soon."""
+        """Closes the connection, and drops unsent data. The callback for the end of the connection runs soon
+        afterwards."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -98,7 +99,8 @@ class TlsLink(AsyncioLink):
         super().__init__()
         self._session: Final = session
         self.secured: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
-        """Done once the handshake is complete. Raises :class:`TlsFailed`."""
+        """A future that completes with the TLS handshake. It raises :class:`TlsFailed` if the handshake
+        fails."""
 
     def send(self, data: bytes) -> bool:
         try:
@@ -143,13 +145,13 @@ class TlsLink(AsyncioLink):
 
 
 async def link_over(connected: socket.socket) -> AsyncioLink:
-    """Returns the link over a connected socket, which it closes at its end."""
+    """Creates a link over a connected socket. The link closes the socket when it ends."""
     _, link = await asyncio.get_running_loop().create_connection(AsyncioLink, sock=connected)
     return link
 
 
 async def _secured(connected: socket.socket, credentials: Credentials, host: str) -> AsyncioLink:
-    """Like :func:`link_over`, with TLS. Raises :class:`TlsFailed`."""
+    """Creates a TLS link over a connected socket, and waits for the handshake. Raises :class:`TlsFailed`."""
     _, link = await asyncio.get_running_loop().create_connection(
         lambda: TlsLink(TlsSession(credentials, host)), sock=connected
     )
