@@ -1,7 +1,7 @@
 """The controller's checks and status fields for a cluster whose data is in a database.
 
-The resource's definition refuses the same mistakes. The controller checks them again, since a resource can be
-deleted and created anew while its volumes stay.
+The CustomResourceDefinition rejects the same mistakes. The controller checks them again, since a resource can
+be deleted and recreated while its volumes stay.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ _MOVE: Final = "move the data to a new cluster with `quorate snapshot save` and 
 
 
 def misfit(spec: Object) -> str:
-    """Why a field of the resource does not apply to a database; empty if all do, or there is no database."""
+    """Returns an error message if the spec uses a database and sets a field that applies only to volumes.
+    Otherwise returns an empty string."""
     if not spec.get("database"):
         return ""
     reasons = {
@@ -36,7 +37,8 @@ def misfit(spec: Object) -> str:
 
 
 async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> str:
-    """Why the resource would leave the cluster's data behind; empty if it names the place of that data."""
+    """Returns an error message if the resource points away from the cluster's existing data (to another
+    schema, or between volumes and a database). Otherwise returns an empty string."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
     wanted = schema_of(cluster["spec"])
     previous = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
@@ -59,8 +61,9 @@ async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> st
 
 
 def roles(database: Database | None) -> Object:
-    """The status's fields for the active process's report; ``None`` if no process answers. That process
-    decides which standbys could take over, as it does for ``quorate status``."""
+    """Returns the status fields ``active`` and ``standbys`` from the active process's report, which is None
+    if no process answers. That process decides which standbys could take over, as it does for ``quorate
+    status``."""
     if database is None:
         return {"active": "", "standbys": []}
     standbys = [
@@ -72,8 +75,8 @@ def roles(database: Database | None) -> Object:
 
 
 def fault(database: Database, name: str, replicas: int) -> Condition | None:
-    """Finds a fault although all pods are ready. The text of the database's errors stays in the pods' logs,
-    since it has parts of the URL."""
+    """Returns a false ``Ready`` condition for a fault that remains although all pods are ready, or None. The
+    database's error texts are left in the pods' logs, since they contain parts of the database URL."""
     active = database["name"]
     if database["lost_writes"]:
         return Condition(

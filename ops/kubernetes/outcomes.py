@@ -9,9 +9,10 @@ from typing import Any, Final, NamedTuple
 from quorate.ops.kubernetes.api import Object
 
 LOOK_S: Final = 30.0
-"""How often a resource is looked at without a change in Kubernetes: the cluster changes by itself, too."""
+"""Seconds between reconciliations of a resource when nothing changes in Kubernetes. They are needed because
+the cluster also changes by itself."""
 SOON_S: Final = 2.0
-"""The same while something is under way."""
+"""Seconds between reconciliations while a change is in progress."""
 
 
 class Condition(NamedTuple):
@@ -24,17 +25,18 @@ class Condition(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The result of a look at a resource."""
+    """The result of one reconciliation of a resource."""
 
     conditions: Sequence[Condition]
     fields: dict[str, Any] = {}  # noqa: RUF012  # Never changed.
     """Further fields of the status."""
     again_s: float = LOOK_S
-    """When to look again at the latest."""
+    """The maximum number of seconds until the next reconciliation."""
 
 
 def status_of(resource: Object, outcome: Outcome) -> Object:
-    """The resource's new status. A condition keeps its time as long as it holds or not."""
+    """Returns the resource's new status. A condition keeps its ``lastTransitionTime`` until its status
+    changes."""
     previous = resource.get("status") or {}
     times = {
         (one.get("type"), one.get("status")): one["lastTransitionTime"]

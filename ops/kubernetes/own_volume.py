@@ -26,7 +26,8 @@ from quorate.shards.logs import log
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
 _ASKING_S: Final = 3.0
-"""How long a restart waits for the API server or another pod. A member must be able to start alone."""
+"""Seconds that a starting pod waits for the API server or for another pod. The wait is short, because a
+member must be able to start alone."""
 
 
 class OwnVolume:
@@ -44,8 +45,9 @@ class OwnVolume:
         self._founding: Final = f"{place.stateful_set}-founding"
 
     async def record(self, founding: Object) -> None:
-        """Records where the volume serves, and protects its claim. ``founding``: the cluster's config map.
-        Raises ApiError and Unreachable if another try may succeed."""
+        """Records on the volume the namespace and claim in which it is used, and protects the claim from
+        pruning. ``founding`` is the cluster's config map. Raises ApiError or Unreachable if a retry may
+        succeed."""
         claim: Object = {}
         try:
             claim = await self._api.find(self._claim) or {}
@@ -76,7 +78,8 @@ class OwnVolume:
             log.warning("cannot record where the volume serves", reason=str(error))
 
     async def find_founding(self) -> Object:
-        """The cluster's config map; empty if it cannot be read at once."""
+        """Returns the cluster's ``NAME-founding`` config map, or an empty dict if it cannot be read
+        quickly."""
         return await self._find(path_of("v1", "configmaps", self._namespace, self._founding))
 
     async def refuse_copy(self, founding: Object) -> None:
@@ -103,7 +106,7 @@ class OwnVolume:
             )
         else:
             return
-        consent = _uid(claim) or self._namespace  # It does not extend to a later copy.
+        consent = _uid(claim) or self._namespace  # Consent covers only this copy, not a later one.
         if (founding.get("data") or {}).get(self._pod) != consent:
             patch = json.dumps({"data": {self._pod: consent}})
             raise Failure(
@@ -112,7 +115,7 @@ class OwnVolume:
             )
 
     async def _find(self, path: str) -> Object:
-        """An object; empty if it cannot be read at once."""
+        """Returns the object at an API path, or an empty dict if it is missing or cannot be read quickly."""
         try:
             with trio.fail_after(_ASKING_S):
                 return await self._api.find(path) or {}

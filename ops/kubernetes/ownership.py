@@ -48,7 +48,7 @@ def belongs_to(found: Object, resource: Object) -> bool:
 
 
 def is_adopted(found: Object, resource: Object) -> bool:
-    """Whether an owner reference has the resource's present UID."""
+    """Whether the object has an owner reference with the resource's current UID."""
     references = found["metadata"].get("ownerReferences", ())
     return any(reference["uid"] == resource["metadata"]["uid"] for reference in references)
 
@@ -59,7 +59,8 @@ def _refers_to(reference: Object, resource: Object) -> bool:
 
 
 async def find_own(api: Api, resource: Object, path: str) -> Object | None:
-    """The resource's object at a path; None if there is none. Raises :class:`Conflict` for a foreign one."""
+    """Returns the resource's object at a path, or None if there is none. Raises :class:`Conflict` if the
+    object belongs to something else."""
     try:
         found = await api.find(path)
     except ApiError as error:
@@ -72,7 +73,8 @@ async def find_own(api: Api, resource: Object, path: str) -> Object | None:
 
 
 async def check_service(api: Api, cluster: Object) -> None:
-    """Raises :class:`Conflict` if the cluster's address leads elsewhere, such as to a cluster of Helm."""
+    """Raises :class:`Conflict` if the service with the cluster's name belongs to something else, such as a
+    cluster installed by Helm."""
     await find_own(api, cluster, path_of("v1", "services", *key_of(cluster)))
 
 
@@ -99,13 +101,15 @@ async def adopt(api: Api, resource: Object, found: Object) -> Object:
 
 
 async def change(api: Api, found: Object, changes: Object) -> Object:
-    """Changes an object whose owner was checked. Raises ApiError if it has changed since then."""
+    """Patches an object whose owner was checked. Raises ApiError if the object has changed since it was
+    read."""
     metadata = {**changes.get("metadata", {}), "resourceVersion": found["metadata"]["resourceVersion"]}
     return await api.merge(path_to(found), {**changes, "metadata": metadata})
 
 
 async def _check_not_deleted(api: Api, resource: Object) -> None:
-    """Reads the resource again: Kubernetes would delete an object that gets a deleted owner."""
+    """Reads the resource again, and raises ApiError if it was deleted. Kubernetes would garbage-collect an
+    object that is given a deleted owner."""
     kind, metadata = resource["kind"], resource["metadata"]
     found = await api.find(path_of(VERSION, f"{kind.lower()}s", *key_of(resource)))
     present = {} if found is None else found["metadata"]

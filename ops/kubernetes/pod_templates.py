@@ -30,8 +30,8 @@ _SECURITY: Final = {
 
 
 def pod_template(spec: Object, metadata: Object, pod: Object) -> Object:
-    """The template for the pod of a node or a backup, with the settings in the cluster's ``spec``. These
-    cannot override the labels and annotations in ``metadata``."""
+    """Returns the pod template of a node or a backup, with the pod settings from the cluster's ``spec``
+    applied. Those settings cannot override the labels and annotations in ``metadata``."""
     labels = {**spec.get("commonLabels", {}), **spec.get("podLabels", {})}
     labels.pop("app.kubernetes.io/name", None)  # With the selector's labels, a backup would count as a node.
     merged = {"labels": {**labels, **metadata["labels"]}}
@@ -80,8 +80,8 @@ def spreading(spec: Object, labels: dict[str, str]) -> Object:
 
 
 def backup_affinity(spec: Object) -> Object:
-    """The affinity of a backup's pod. It only prefers the hosts of ``nodeSelector``, since its volume may be
-    bound elsewhere: up to 0.9.0, backups ran on any host."""
+    """Returns the affinity of a backup's pod. The hosts of ``nodeSelector`` are only preferred, not required,
+    since the backup volume may be bound to another host: up to 0.9.0, backups ran on any host."""
     affinity: Object = deepcopy(spec.get("affinity", {}))
     affinity.pop("podAntiAffinity", None)  # Keeping the nodes apart could leave no host for a backup.
     if labels := spec.get("nodeSelector"):

@@ -1,4 +1,4 @@
-"""The nodes of a cluster in Kubernetes: the pods of a stateful set, by their numbers."""
+"""Names and host names of a cluster's nodes in Kubernetes, which are the numbered pods of a stateful set."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ _POD: Final = re.compile(r"(?P<set>.+)-(?P<ordinal>0|[1-9]\d*)")
 
 
 class Place:
-    """The place of a node in its stateful set. The node has the name of its pod."""
+    """A pod's name, stateful set and ordinal. The node has the name of its pod."""
 
     def __init__(self, pod: str, hosts: str) -> None:
-        """``hosts``: the host name of each pod, with ``{pod}`` for its name or ``{ordinal}`` for its number.
-        Raises UsageError."""
+        """``hosts`` is a template for each pod's host name, with ``{pod}`` for its name or ``{ordinal}`` for
+        its number. Raises UsageError."""
         found = _POD.fullmatch(pod)
         if found is None:
             raise UsageError(f"--pod {pod}: expected the name of a stateful set's pod, such as quorate-0")
@@ -27,7 +27,7 @@ class Place:
         self._hosts: Final = hosts
 
     def pod(self, ordinal: int) -> str:
-        """The name of another pod."""
+        """The name of the pod with this ordinal in the same stateful set."""
         return f"{self.stateful_set}-{ordinal}"
 
     def host(self, ordinal: int) -> str:

@@ -15,13 +15,13 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
 
 FINALIZER: Final = f"{GROUP}/primitive"
-"""Earlier releases kept a resource by this until its primitive was deleted."""
+"""The finalizer with which earlier releases kept a resource until its primitive was deleted."""
 _ENDING: Final = "because it is being terminated"
-"""How the API server refuses new objects in a namespace that is being deleted."""
+"""Part of the error with which the API server refuses new objects in a namespace that is being deleted."""
 
 
 async def look_at_primitive(api: Api, clusters: Clusters, resource: Object) -> Outcome:
-    """Creates the primitive. May be repeated at any time."""
+    """Creates the primitive of a ``Primitive`` resource, and returns the resource's status. Idempotent."""
     metadata, spec = resource["metadata"], resource["spec"]
     cluster = await api.find(path_of(VERSION, "clusters", metadata["namespace"], spec["cluster"]))
     if metadata.get("deletionTimestamp"):
@@ -41,8 +41,9 @@ async def look_at_primitive(api: Api, clusters: Clusters, resource: Object) -> O
 
 
 async def _remove_finalizer(api: Api, clusters: Clusters, cluster: Object | None, resource: Object) -> None:
-    """Removes the finalizer of an earlier release. With ``cluster``, first records what that release has
-    not. The resource's version makes this a conflict if another program has changed the finalizers."""
+    """Removes the finalizer that an earlier release added. With ``cluster``, first records the primitive's
+    deletion policy, which that release did not do. The patch fails with a conflict if another program has
+    changed the finalizers meanwhile."""
     metadata = resource["metadata"]
     if FINALIZER not in metadata.get("finalizers", ()):
         return
@@ -50,7 +51,7 @@ async def _remove_finalizer(api: Api, clusters: Clusters, cluster: Object | None
         try:
             await clusters.removals.settle(cluster, resource)
         except ApiError as error:
-            if _ENDING not in str(error):  # Then the cluster goes, too.
+            if _ENDING not in str(error):  # In a terminating namespace, the cluster is deleted too.
                 raise
     changes = {
         "finalizers": [one for one in metadata["finalizers"] if one != FINALIZER],

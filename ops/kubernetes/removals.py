@@ -1,13 +1,13 @@
 """Deletes primitives whose resources are gone, if the resources asked for that.
 
-A config map of the cluster records which ones. With finalizers, Kubernetes would keep the resources and their
-namespace for as long as there is no controller.
+A config map of the cluster records which primitives to delete. Finalizers are not used: with them, Kubernetes
+would keep the resources and their namespace for as long as there is no controller.
 
 An entry counts only for the ``Cluster`` with the UID under which it was written: during a restore, a missing
-resource has not been deleted, but is yet to come. A primitive also stays while another resource names it.
+resource has not been deleted, just not restored yet. A primitive also stays while another resource names it.
 
 If a resource is created again under its name, the new UID alone proves no deletion. Its primitive is emptied
-only if the controller has seen the previous resource go.
+only if the controller has seen the previous resource's deletion.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ from quorate.primitives.errors import QuorateError, TypeMismatch
 from quorate.router.client.client import Client
 
 PATIENCE_S: Final = 10.0
-"""How long a look at a cluster waits for deletions. They go on, and the next look waits again."""
+"""Seconds that one reconciliation of a cluster waits for a primitive's deletion. The deletion continues
+afterwards, and the next reconciliation waits again."""
 _EARLIER_ENTRY: Final = re.compile(r'\{"uid": "[^"]+", "place": \[.+\]\}')
 
 
@@ -49,14 +50,15 @@ def place_of(resource: Object) -> tuple[str, str, str]:
 
 
 class Removals:
-    """The record, and what follows from it."""
+    """Records in a config map which primitives are to be deleted with their resources, and deletes them."""
 
     def __init__(self, api: Api, reached: Callable[[Object], AbstractAsyncContextManager[Client]]) -> None:
         """``reached`` opens a client of a cluster."""
         self._api: Final = api
         self._reached: Final = reached
         self._locks: Final[dict[tuple[str, str], trio.Lock]] = defaultdict(trio.Lock)
-        """For each cluster: a resource may be created anew while its previous primitive is deleted."""
+        """One lock for each cluster, since a resource may be recreated while its previous primitive is being
+        deleted."""
         self._deleted: Final[set[str]] = set()
         """The UIDs of resources whose deletion the controller has seen and not yet handled."""
 
@@ -87,7 +89,8 @@ class Removals:
                 self._deleted.discard(previous["uid"])
 
     async def sweep(self, cluster: Object) -> str:
-        """Deletes primitives whose resources are gone. Returns why some are still there; empty if none is."""
+        """Deletes primitives whose resources are gone. Returns why a primitive is not deleted yet, or an
+        empty string if all are."""
         async with self._locks[key_of(cluster)]:
             recorded = await self._recorded(cluster)
             if not recorded:
@@ -108,7 +111,8 @@ class Removals:
         return ""
 
     async def _places(self, cluster: Object) -> dict[str, tuple[str, str, str]]:
-        """The result of :func:`place_of` for each of the cluster's ``Primitive`` resources, by its name."""
+        """Returns the type, namespace and name of the primitive of each of the cluster's ``Primitive``
+        resources, by resource name."""
         namespace, name = key_of(cluster)
         listed = await self._api.request("GET", path_of(VERSION, "primitives", namespace))
         own = [resource for resource in listed.get("items") or () if resource["spec"]["cluster"] == name]
@@ -122,12 +126,14 @@ class Removals:
             others.pop(resource_name, None)
             if (type_name, namespace, name) in others.values():
                 return
-            # Without such a type, or if the name has another one, the resource's primitive was never created.
+            # If the type is unknown, or the name belongs to another type, the resource's primitive was never
+            # created.
             with suppress(TypeMismatch, ValueError):
                 await client.open(type_name, name, namespace=namespace).delete()
 
     async def _recorded(self, cluster: Object) -> Mapping[str, Any]:
-        """The entries that count, by their resources' names. Empties and adopts a restored record."""
+        """Returns the config map's entries that were written for this ``Cluster`` UID, by resource name. A
+        config map restored from a backup is emptied and adopted."""
         found = await self._api.find(self._path(cluster))
         if found is None or not (belongs_to(found, cluster) or _is_unlabelled_record(found)):
             return {}
@@ -135,7 +141,7 @@ class Removals:
             emptied = await change(self._api, found, {"metadata": {"labels": _labels(cluster)}, "data": None})
             await adopt(self._api, cluster, emptied)
             return {}
-        uid = cluster["metadata"]["uid"]  # Entries of earlier releases lack it.
+        uid = cluster["metadata"]["uid"]  # Entries of earlier releases lack this UID.
         entries = {name: json.loads(text) for name, text in (found.get("data") or {}).items()}
         return {name: entry for name, entry in entries.items() if entry.get("cluster", uid) == uid}
 

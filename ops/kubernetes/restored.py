@@ -1,5 +1,5 @@
-"""Remembers which backup filled a volume. That tells a new request for a restore from one that has stayed in
-the values."""
+"""Records which backup was restored onto a volume. That distinguishes a new restore request from an old one
+that was left in the Helm values."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def choose_backup(data: Path, backup: Path) -> Path:
 
 
 def forget_backup(data: Path) -> None:
-    """Records that the node runs without a request for a restore, so that a request in a later
-    installation is a new one."""
+    """Records that the node runs without a restore request, so that a request in a later installation counts
+    as new."""
     if _restored_file(data) != "":
         try:
             write_small_file(data / _FILE, {"file": ""})
@@ -40,13 +40,15 @@ def forget_backup(data: Path) -> None:
 
 
 def is_restored(data: Path, backup: Path, *, is_running: bool) -> bool:
-    """Whether a member's directory has fulfilled the request for ``backup``. ``is_running``: the cluster
-    has served since it was installed, so backups may have come and gone."""
+    """Whether the request to restore ``backup`` was already carried out on this member's directory.
+    ``is_running`` says that the cluster has served since it was installed, so backup files may have been
+    added or removed since."""
     if (data / "founding").exists():
         return False
     name = _restored_file(data)
     if is_running:
-        return not name or name == backup.name or backup.is_dir()  # A rollback brings the request back.
+        # A Helm rollback brings an old request back.
+        return not name or name == backup.name or backup.is_dir()
     try:
         chosen = newest(backup)
         if name is None:  # 0.9.0 recorded nothing, and always restored the newest backup.

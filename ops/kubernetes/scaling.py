@@ -1,4 +1,5 @@
-"""How many pods a cluster should have now, on its way to the number that its resource names."""
+"""Decides how many pods a cluster should have now, while it scales step by step to the number in its
+resource."""
 
 from __future__ import annotations
 
@@ -9,13 +10,13 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 
 class Seen(NamedTuple):
-    """A cluster, as Kubernetes and its own nodes see it."""
+    """The observed state of a cluster, from Kubernetes and from the cluster's own nodes."""
 
     name: str
     replicas: int
     """The number of pods that the stateful set should have."""
     pods: int
-    """The number of pods that it has, including those that are about to stop."""
+    """The number of pods that the stateful set has, including those that are terminating."""
     ready: int
     cluster: Cluster | None
     """The cluster's description of itself; None if no node answers."""
@@ -27,18 +28,20 @@ class Seen(NamedTuple):
 
 
 class Step(NamedTuple):
-    """The next step."""
+    """The next scaling step: the number of replicas to set, and what to wait for or remove."""
 
     replicas: int
     waits_for: str = ""
-    """Why there is none; empty if the cluster has the wanted size, or a step begins."""
+    """Why scaling cannot proceed; empty if the cluster has the desired size, or a step begins."""
     remove: str = ""
-    """A node whose pod is gone, but which the cluster still has."""
+    """The name of a node to remove, because its pod is gone but it is still a member; empty if there is
+    none."""
 
 
 def next_step(seen: Seen, wanted: int) -> Step:
-    """Adds or removes one pod at a time, and only while the cluster is healthy without it. A pod that
-    has not finished leaving returns at once if it is wanted again, since the cluster may need it to heal."""
+    """Returns the next scaling step. It adds or removes one pod at a time, and only while the cluster is
+    healthy without that pod. A pod that has not finished leaving is brought back at once on a scale-up, since
+    the cluster may need it to recover."""
     gone = _leftover(seen)
     if wanted > seen.replicas and (seen.pods > seen.replicas or gone == f"{seen.name}-{seen.replicas}"):
         return Step(seen.replicas + 1)
@@ -56,7 +59,8 @@ def next_step(seen: Seen, wanted: int) -> Step:
 
 
 def _leftover(seen: Seen) -> str:
-    """A node whose pod is gone for good, because it had no time to leave."""
+    """Returns the name of a member whose pod was scaled away before it could leave the cluster, or an empty
+    string."""
     if seen.cluster is None:
         return ""
     for node in seen.cluster["nodes"]:
@@ -69,7 +73,8 @@ def _leftover(seen: Seen) -> str:
 
 
 def _problem(seen: Seen, leaving: str | None) -> str:
-    """Why the cluster should not change now; empty if it may. The pod that ``leaving`` names may be down."""
+    """Returns why the cluster should not be scaled now, or an empty string if it may be. The pod named
+    ``leaving`` may be down."""
     if seen.cluster is None:
         return "no node answers"
     for ordinal in range(seen.replicas):

@@ -1,6 +1,6 @@
 """Finds out whether a cron job has missed a run. Its status does not show jobs that were never created.
 
-Only whole days count, because the API does not tell the time zone in which Kubernetes reads a schedule.
+Only whole days count, because the API does not expose the time zone in which Kubernetes reads a schedule.
 """
 
 from __future__ import annotations

@@ -38,9 +38,10 @@ PAUSE_S: Final = 2.0
 _CHECK_S: Final = 15.0
 """How often a pod checks that no restored or recovered cluster has replaced its own."""
 _ASKING_NODE_S: Final = 60.0
-"""How long a pod tries to reach its own node. Name servers may have its previous address for 30 s."""
+"""Seconds for which a pod tries to reach its own node. DNS may still have the pod's previous address for 30
+s."""
 FOUNDED: Final = "founded"
-"""The key in the config map that says that there is a cluster."""
+"""The config map key that records that the cluster has been bootstrapped."""
 RESTORE: Final = "restore"
 """The key under which the controller records the backup that the cluster began with."""
 _PREPARING: Final = {"cluster": "the node is being prepared; its log says more"}
@@ -48,7 +49,8 @@ IF_NOT_NEEDED: Final = (
     "if `quorate status` in another pod shows a leader for every group, delete this pod's claim and the pod, "
     "and the node joins again; otherwise keep the volume, and see `quorate recover --help`"
 )
-"""The advice for a volume that its node cannot use. A group with a leader has a majority without it."""
+"""The advice for a volume that its node cannot use. It is safe, because a group that has a leader has a
+majority without this node."""
 
 
 class Volume(NamedTuple):
@@ -65,7 +67,7 @@ class Volume(NamedTuple):
 
     @property
     def is_member(self) -> bool:
-        """Whether the node has a cluster."""
+        """Whether the node is a member of a cluster."""
         return bool(self.founders) or self.has_joined
 
 
@@ -90,7 +92,8 @@ def read_volume(data: Path) -> Volume:
 
 
 class Scale(NamedTuple):
-    """The stateful set and its config map, as the API server has them."""
+    """The stateful set's replica count, and whether the cluster is bootstrapped, as read from the API
+    server."""
 
     replicas: int
     founded: bool
@@ -98,10 +101,11 @@ class Scale(NamedTuple):
 
 
 class Start:
-    """The start of one node."""
+    """The startup steps of one pod's node: bootstrap a cluster, join it, or restart from the volume."""
 
     def __init__(self, api: Api, namespace: str, place: Place, options: Options, founders: int) -> None:
-        """``options``: the node's settings, with its directory, but without its place in the cluster."""
+        """``options`` has the node's settings, including its directory, but not its name, initial members or
+        join addresses."""
         self._api: Final = api
         self._namespace: Final = namespace
         self._place: Final = place
@@ -114,9 +118,9 @@ class Start:
         self._tls: Final = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
 
     async def options(self, backup: Path | None, *, strict: bool = False) -> dict[str, Any]:
-        """The settings that place the node in its cluster: the initial members, or those that it joins.
-        An empty volume is filled from ``backup`` if there is no cluster yet. With ``strict``, a volume that
-        has other data than ``backup`` is refused. Raises Failure."""
+        """Returns the settings that place the node in its cluster: the initial members, or the members to
+        join. An empty volume is filled from ``backup`` if there is no cluster yet. With ``strict``, a volume
+        that has other data than ``backup`` is refused. Raises Failure."""
         place = self._place
         given: dict[str, Any] = {
             "name": place.name,
@@ -129,14 +133,16 @@ class Start:
                 f"the cluster has replaced {place.name}, but its volume may have the last copy of a group: "
                 f"{IF_NOT_NEEDED}"
             )
-        if further and not volume.store_id:  # Else the node would ask the cluster to give those up, too.
+        # Otherwise the node would also ask the cluster to give up the stores of the pod's other processes.
+        if further and not volume.store_id:
             raise Failure(
                 f"{self._data} has no store, but {further[0]} may have the last copy of a group: "
                 f"{IF_NOT_NEEDED}"
             )
-        # Further processes may still have to hand their replicas over. The pod restarts when they have.
+        # The pod's other processes may still have to hand their replicas over. The pod restarts when they
+        # have.
         if volume.is_removed and not further:
-            # The pod has left the cluster and was wanted again later: its previous data is of no use.
+            # The pod left the cluster and was scaled up again later, so its previous data is useless.
             notice(f"{place.name} was removed from the cluster and is wanted again: it joins as a new node")
             kept = await trio.to_thread.run_sync(lambda: delete_store(self._data, for_new_node=True))
             if kept is not None:
@@ -145,14 +151,16 @@ class Start:
         if volume.is_member:
             await self._check_volume(backup, strict=strict)
         if volume.founders:
-            # The setting only shapes a new cluster. Raised later, it must not keep this pod from starting.
+            # The replicas setting applies only to a new cluster. If it was raised later, it must not keep
+            # this pod from starting.
             if (self._options.replicas or 0) > len(volume.founders):
                 notice(f"replicas = {self._options.replicas} changes nothing, since the cluster exists")
                 given["replicas"] = len(volume.founders)
             return {**given, "cluster": self._cluster(volume.founders)}
         if volume.has_joined:
             return given
-        # Kubernetes would kill a silent pod that waits for others or restores a backup, after some minutes.
+        # Answer health probes meanwhile: after some minutes, Kubernetes would kill a pod that is silent while
+        # it waits for others or restores a backup.
         health = None if self._options.health is None else parse_address(self._options.health, "health")
         async with answering(health, [place.host(place.ordinal)], lambda: _PREPARING):
             return {**given, **await self._place_in_cluster(volume, backup)}
@@ -177,7 +185,9 @@ class Start:
             return
         is_running = FOUNDED in recorded
         if not record or (is_running and RESTORE in recorded):
-            return  # A member starts without the API server, and the controller reports an ignored restore.
+            # Either the API server is down, which must not block a member, or the controller reports the
+            # ignored restore.
+            return
         if await trio.to_thread.run_sync(lambda: is_restored(self._data, backup, is_running=is_running)):
             notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
         elif strict:
@@ -192,8 +202,8 @@ class Start:
             )
 
     async def _place_in_cluster(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
-        """The initial members for a node without a cluster, or the members that it joins; nothing if it was
-        restored. Raises Failure."""
+        """Returns the settings for a node that has no cluster yet: the initial members, or the members to
+        join. If it restores ``backup`` instead, returns an empty dict. Raises Failure."""
         place = self._place
         scale = await self._scale()
         if scale.founded or place.ordinal >= self._founders:
@@ -217,7 +227,8 @@ class Start:
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 
     def _restore(self, backup: Path) -> None:
-        """The settings shape the new cluster. Where they are silent, it is like the backup's."""
+        """Restores a backup into the node's directory. The node's settings configure the new cluster; unset
+        ones are taken from the backup."""
         from quorate.ops.commands.cluster.snapshot import restore
         from quorate.ops.kubernetes.restored import choose_backup
 
@@ -245,7 +256,8 @@ class Start:
         return path_of("v1", "configmaps", self._namespace, self._record_name)
 
     async def _scale(self) -> Scale:
-        """Asks the API server until it answers. Raises Failure if it refuses."""
+        """Reads the stateful set and its config map, retrying until the API server answers. Raises Failure if
+        it refuses."""
         path = path_of("apps/v1", "statefulsets", self._namespace, self._place.stateful_set)
         while True:
             try:
@@ -262,7 +274,8 @@ class Start:
             await trio.sleep(PAUSE_S)
 
     async def record(self) -> None:
-        """Records that there is a cluster, and where the volume serves. Call it when the node serves."""
+        """Records in the config map that the cluster exists, and on the volume where it is used. Call this
+        once the node serves."""
         while True:
             try:
                 record = await self._api.request("GET", self._record)
@@ -301,7 +314,8 @@ class Start:
             await trio.sleep(_CHECK_S if is_recorded else PAUSE_S)
 
     async def _ask_for_id(self) -> dict[str, str]:
-        """The cluster's id under its key, from this pod's node; empty if the node does not answer."""
+        """Asks this pod's node for the cluster's id. Returns ``{CLUSTER: id}``, or an empty dict if the node
+        does not answer."""
         volume = await trio.to_thread.run_sync(read_volume, self._data)
         answer: dict[str, str] = {}
 
@@ -317,8 +331,8 @@ class Start:
         return answer
 
     async def _replace_lost(self, volume: Volume, count: int) -> None:
-        """Gives this node the place of a lost one. If the cluster has a node of this name with another
-        store, that store was on a volume that is lost."""
+        """Makes this node replace a lost node of the same name. If the cluster has a node of this name with
+        another store, that store was on a lost volume."""
         place = self._place
         addresses = [f"{place.host(one)}:{self._client_port}" for one in place.others(count)]
 
@@ -342,7 +356,8 @@ async def run(start: Start, options: Options, backup: Path | None, *, strict: bo
         async with trio.open_nursery() as nursery:
             nursery.start_soon(start.stay)
             await start.record()
-            # The check before the start passes if two clusters start at once, or if the API server is down.
+            # Keep checking: the check before the start passes if two clusters start at once, or if the API
+            # server is down.
             await start.until_superseded()
             notice("stopping: the volume is left from another cluster than the one that the other pods serve")
             signal.raise_signal(signal.SIGTERM)

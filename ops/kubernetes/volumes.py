@@ -1,7 +1,7 @@
 """Lets a restored or recreated ``Cluster`` continue on its volumes.
 
 Only the claims outlive the resource, so they record the number of pods. With fewer pods than before, groups
-could lack a quorum. Counting the claims is not enough, since those of removed pods stay.
+could lack a quorum. Counting the claims is not enough, since the claims of removed pods stay.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from quorate.ops.kubernetes.watching import key_of
 
 PODS_ANNOTATION: Final = f"{GROUP}/pods"
 _RECORDING_CLAIMS: Final = 3
-"""The first claims all have the annotation, since one may be lost."""
+"""The number of claims, counted from the first, that carry the pod count annotation. It is on several, since
+one claim may be lost."""
 
 
 async def record_size(api: Api, cluster: Object, pods: int) -> None:
@@ -34,8 +35,8 @@ async def protect_claims(api: Api, cluster: Object, pods: int) -> None:
 
 
 async def previous_size(api: Api, cluster: Object) -> int:
-    """The number of pods that the cluster on the existing volumes needs; 0 if none is known to be there.
-    Raises :class:`Conflict` if a pod would mount the claim of another application."""
+    """Returns the number of pods that the cluster on the existing volumes needs, or 0 if the volumes hold no
+    known cluster. Raises :class:`Conflict` if a pod would mount the claim of another application."""
     wanted = replicas_of(cluster["spec"])
     claims = await _claims(api, cluster, max(wanted, _RECORDING_CLAIMS))
     for claim in claims:
@@ -50,7 +51,7 @@ async def previous_size(api: Api, cluster: Object) -> int:
 
 
 async def _claims(api: Api, cluster: Object, pods: int) -> list[Object]:
-    """The existing claims of the first pods."""
+    """Returns the existing claims of the first ``pods`` pods, except those being deleted."""
     namespace, name = key_of(cluster)
     claims = [
         await api.find(path_of("v1", "persistentvolumeclaims", namespace, f"data-{name}-{ordinal}"))
@@ -60,7 +61,8 @@ async def _claims(api: Api, cluster: Object, pods: int) -> list[Object]:
 
 
 def _is_own(claim: Object, cluster: Object) -> bool:
-    """A stateful set gives its claims the labels of its selector, and no owner."""
+    """Whether a claim belongs to the cluster. This compares labels, since a stateful set gives its claims its
+    selector's labels but no owner reference."""
     return selector(cluster["metadata"]["name"]).items() <= labels_of(claim).items()
 
 

@@ -1,4 +1,4 @@
-"""Keeps a copy of all objects of one kind, by a list and a stream of changes behind it."""
+"""Keeps a local copy of all objects of one kind, by listing them and then watching for changes."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from quorate.shards.logs import log
 PAUSE_S: Final = 1.0
 PAUSE_MAX_S: Final = 30.0
 LASTING_S: Final = 10.0
-"""After a watch of this length the next one begins at once. Some proxies end each watch within moments."""
+"""After a watch that lasted this many seconds, the next watch starts without a backoff. Some proxies end each
+watch within moments."""
 GONE: Final = 410
-"""The status of a version that the API server has forgotten."""
+"""The HTTP status for a resource version that is too old for the API server to watch from."""
 
 
 Key = tuple[str, str]
@@ -31,18 +32,19 @@ def key_of(item: Object) -> Key:
 
 
 class Watched:
-    """The objects at a path."""
+    """A local cache of the objects at an API path, kept current by list and watch."""
 
     def __init__(self, api: Api, path: str, changed: Callable[[Object], object], selector: str = "") -> None:
-        """``changed`` is called with each object that is new, has changed or is deleted. ``selector``: labels
-        that the objects have."""
+        """``changed`` is called with each object that is new, has changed or is deleted. ``selector`` is a
+        label selector for the objects."""
         self.objects: Final[dict[Key, Object]] = {}
         self._api: Final = api
         self._path: Final = path
         self._changed: Final = changed
         self._query: Final = {"labelSelector": selector} if selector else {}
         self._version = ""
-        """Behind which the next watch begins; empty if a list must come first."""
+        """The resource version after which the next watch begins; empty if the objects must be listed
+        first."""
 
     async def run(self) -> None:
         """Follows the objects until cancelled, whatever happens to the API server and the connection."""
@@ -85,8 +87,8 @@ class Watched:
                 self._changed(item)
 
     async def _follow(self) -> None:
-        """Takes changes until the server ends the stream. Raises :class:`ApiError` with the status
-        :data:`GONE` if it has forgotten some."""
+        """Applies watch events until the server ends the stream. Raises :class:`ApiError` with the status
+        :data:`GONE` if the server no longer has all changes since our resource version."""
         query = {**self._query, "resourceVersion": self._version}
         async with aclosing(self._api.watch(self._path, query)) as events:
             async for event in events:

@@ -52,8 +52,8 @@ class Replica:
         self._process = 0
         """The id of the process that runs the node."""
         self._sessions: Final[WeakSet[Sessions]] = WeakSet()
-        """The sessions of the clients. They are tracked in place of the clients, which a handle may
-        outlive."""
+        """The sessions of the open clients. This tracks sessions rather than clients, because a handle may
+        outlive its client."""
 
     @property
     def name(self) -> str:
@@ -91,8 +91,8 @@ class Replica:
             raise failure from error
 
     def ready(self, *, timeout: float | None = None) -> None:
-        """Waits until clients are served and every group with a local replica has a leader, which needs a
-        majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
+        """Waits until the node serves clients and every group with a local replica has a leader, which needs
+        a majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
         self._check_running()
         if not reached(lambda seconds: bool(wait([self._node.ready], seconds).done), timeout):
             raise TimeoutError(f"{self.name} was not ready after {timeout:g} s")
@@ -126,7 +126,8 @@ class Replica:
         return client
 
     async def _dial(self, address: str) -> ByteLink:
-        """Connects a client to a node. In a forked process, this node is one of the others."""
+        """Connects a client to the node at ``address``: in-process for this node, otherwise over TCP. A
+        forked process uses TCP for this node, too."""
         if address != self._node.started.result() or not self._node.is_alive:
             return await dial_tcp(address, self._credentials)
         return SocketLink(trio.SocketStream(trio.socket.from_stdlib_socket(self._node.connect())))
@@ -140,7 +141,7 @@ class Replica:
 
 
 def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:
-    """Ends a client whose node has failed, because its calls would wait for ever."""
+    """Fails a client whose node has failed, because its calls would otherwise wait forever."""
     found, failure = sessions(), ended.exception()
     if found is not None and isinstance(failure, Exception):
         found.thread.fail(failure)

@@ -57,7 +57,7 @@ def _check_nodes(path: Path, nodes: dict[str, Any], types: dict[str, Any]) -> No
     for name, value in nodes.items():
         if key_of(name) not in types:
             continue
-        try:  # With an address, it is a node that is named like an option.
+        try:  # If the value is an address, this is a node whose name happens to match an option.
             parse_address(value if isinstance(value, str) else "", name)
         except Failure:
             raise Failure(f"{path}: {name!r} is below [cluster], which lists nodes; move it above") from None
@@ -69,7 +69,7 @@ def _value(path: Path, key: str, value: Any, kind: Any) -> Any:
     if isinstance(value, str) and (choices or str not in get_args(kind)):
         value = value.strip().lower()
     if choices and int in get_args(kind) and value not in choices:
-        kind = int | None  # Beside choices, msgspec would not read a number in quotes.
+        kind = int | None  # In a union with choices, msgspec would not read a number in quotes.
     try:
         return msgspec.convert(value, kind, strict=False)
     except msgspec.ValidationError:
@@ -86,5 +86,5 @@ def _value(path: Path, key: str, value: Any, kind: Any) -> Any:
             expected = 'nodes, as in "n1=HOST:PORT,n2=HOST:PORT"'
         else:
             expected = "text in quotes"
-        shown = "…" if key == "database" else repr(value)  # It may have a password.
+        shown = "…" if key == "database" else repr(value)  # A database URL may contain a password.
         raise Failure(f"{path}: {key} = {shown}: expected {expected}") from None

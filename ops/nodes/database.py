@@ -41,7 +41,8 @@ def check_url(url: str) -> str:
 
 
 def check_schema(given: str | None) -> str:
-    """The schema's name, in lower case as SQL takes it. Raises Failure."""
+    """Validates a schema name and returns it in lower case, as SQL treats it. None means the default schema.
+    Raises Failure."""
     name = SCHEMA if given is None else given.strip().lower()
     if not _SCHEMA.fullmatch(name):
         raise Failure(

@@ -11,16 +11,19 @@ from typing import Final, NamedTuple
 from quorate.ops.nodes.fitness import Finding, judged, percentiles
 
 ROUND_TRIP_WEAK_MS: Final = 5.0
-"""The zones of one region are less than 2 ms apart."""
+"""A longer round trip to the database is rated weak. The zones of one region are less than 2 ms apart."""
 COMMIT_WEAK_MS: Final = 20.0
-"""A disk's sync, and then a replica's."""
+"""A slower commit is rated weak. The limit allows for one disk sync on the primary, and then one on a
+replica."""
 COMMIT_UNFIT: Final = 0.1
-"""Of the takeover time. A database that often takes this long will take all of that time under load."""
+"""A 99th-percentile commit time above this fraction of the takeover time is rated unfit. A database that is
+often this slow will use up the whole takeover time under load."""
 LONGEST_WEAK: Final = 0.25
 LONGEST_UNFIT: Final = 0.5
-"""Of the takeover time."""
+"""The database is rated unfit if its longest commit exceeds this fraction of the takeover time."""
 RATE_WEAK: Final = 10.0
-"""MiB a second. Each byte of a value reaches the database up to five times."""
+"""A write rate below this many MiB per second is rated weak. Each byte of a value reaches the database up to
+five times."""
 RATE_UNFIT: Final = 1.0
 SETTINGS: Final = (
     "server_version",
@@ -40,7 +43,7 @@ _CHECKED: Final = "keep the default, --database-failover checked"
 
 
 class Receiver(NamedTuple):
-    """A row of ``pg_stat_replication``, as far as an ordinary role sees it."""
+    """A row of ``pg_stat_replication``, with the fields that an unprivileged role can see."""
 
     name: str
     is_logical: bool = False
@@ -48,11 +51,11 @@ class Receiver(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Commits:
-    """Times of appends to a journal."""
+    """The measured latencies of appends to a journal."""
 
     small_ms: Sequence[float] = ()
     large_ms: Sequence[float] = ()
-    """Of records of 1 MiB."""
+    """The latencies of appending records of 1 MiB, in ms."""
     failure: str = ""
     """The error that ended the measurement; empty if there was none."""
 
@@ -62,20 +65,21 @@ class Database:
     """The measurements and settings of a database."""
 
     settings: Mapping[str, str]
-    """Has all of :data:`SETTINGS`."""
+    """The server's value of each name in :data:`SETTINGS`."""
     receivers: Sequence[Receiver] | None
-    """None if the role may not see them."""
+    """The connected replication clients; None if the role may not see them."""
     round_trips_ms: Sequence[float]
     commits: Commits | None
-    """None if the role may not create a schema, or the database ``publishes``."""
+    """The measured commit latencies. None if the role may not create a schema, or the database publishes all
+    tables."""
     has_schema: bool
     """Whether the role may create tables in an existing schema, or write to a journal."""
     publishes: bool = False
-    """Whether it has a publication of all tables."""
+    """Whether the database has a publication of all tables."""
 
 
 def judge(database: Database, takeover_s: float) -> list[Finding]:
-    """Whether the database is fit for processes with this ``--takeover``."""
+    """Returns findings on whether the database is fit for processes with this ``--takeover`` time."""
     return list(_findings(database, 1000 * takeover_s))
 
 
@@ -179,7 +183,8 @@ def _vacuum(settings: Mapping[str, str]) -> Finding:
 
 
 def _replication(database: Database) -> Iterator[Finding]:
-    """An ordinary role does not see ``sync_state``, so this matches names as the server does."""
+    """Yields findings on replication and lossless failover. An unprivileged role cannot see ``sync_state``,
+    so this matches replica names against ``synchronous_standby_names``, as the server does."""
     setting = database.settings["synchronous_standby_names"].strip()
     needed, names = _standby_names(setting)
     if database.receivers is None:
@@ -205,7 +210,8 @@ def _replication(database: Database) -> Iterator[Finding]:
 def _replicated(
     setting: str, needed: int, listed: Sequence[Receiver], replicas: Sequence[Receiver]
 ) -> Finding:
-    """``needed`` of the ``listed`` receivers confirm each commit."""
+    """Rates how synchronous the replication is, given that ``needed`` of the receivers in ``listed`` must
+    confirm each commit."""
     if len(listed) < needed:
         return Finding(
             "replication",
@@ -240,7 +246,8 @@ def _replicated(
 
 
 def _standby_names(setting: str) -> tuple[int, set[str]]:
-    """How many replicas confirm a commit, and the names of the candidates in lower case."""
+    """Parses ``synchronous_standby_names``. Returns how many replicas must confirm a commit, and the
+    candidates' names in lower case."""
     counted = _COUNTED.fullmatch(setting.lower())
     found = _NAME.findall(counted[2] if counted else setting.lower())
     names = {plain or quoted.replace('""', '"') for quoted, plain in found}

@@ -1,7 +1,8 @@
 """Measures a PostgreSQL database for ``quorate check perf --database``. This module loads the driver.
 
 The commits are those of a real journal, in a scratch schema. They wait for disks and replicas as a cluster's
-commits do. Creating and dropping the schema waits for no replica, so that it works if one is missing.
+commits do. Creating and dropping the schema waits for no replica, so that it works even if a replica is
+missing.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from quorate.shards.storage.database.journal import JournalError, Record, Refuse
 from quorate.shards.storage.database.postgres import PostgresJournal, is_published
 
 PREFIX: Final = "quorate_check_"
-"""Of the scratch schema's name."""
+"""The prefix of the scratch schema's name."""
 _PATIENCE_S: Final = 5.0
 """The timeout of a statement, unless the takeover time is longer."""
 _ROUND_TRIPS_S: Final = 0.5
@@ -31,7 +32,8 @@ _SMALL_BYTES: Final = 1 << 10
 _LARGE_BYTES: Final = 1 << 20
 _SMALL_MAX: Final = 10_000
 _LARGE_MAX: Final = 32
-"""These counts bound what replicas and archives of the log receive."""
+"""The maximum numbers of small and large test records. They bound the data that replicas and WAL archives
+receive."""
 _DROPS: Final = 5
 _RIGHTS: Final = b"""
 SELECT has_database_privilege(current_database(), 'CREATE'),
@@ -52,8 +54,8 @@ WHERE usename = session_user AND wait_event = 'SyncRep' AND pid IN (
         OR relation IN (SELECT oid FROM pg_class WHERE relnamespace = n.oid)
     ) AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))
 """
-"""Ends the wait of this check's own commit for a replica. The commit keeps its locks on the scratch schema
-for as long as it waits, even after its client has left."""
+"""Cancels this check's own commit if it is waiting for a synchronous replica. The commit keeps its locks on
+the scratch schema for as long as it waits, even after its client has disconnected."""
 _YES: Final = b"t"
 
 
@@ -85,7 +87,8 @@ def _receivers(connection: DatabaseConnection) -> list[Receiver] | None:
 
 
 def _times(call: Callable[[], object], seconds: float, most: int, signals: Sequence[int] = ()) -> list[float]:
-    """Milliseconds for each of up to ``most`` calls. A signal ends them early."""
+    """Repeats ``call`` for ``seconds``, at most ``most`` times, and returns each call's duration in ms. Stops
+    early once ``signals`` is not empty."""
     found: list[float] = []
     end = time.monotonic() + seconds
     while not signals and len(found) < most and (not found or time.monotonic() < end):
@@ -117,7 +120,8 @@ def _appends(journal: PostgresJournal, signals: Sequence[int]) -> Commits:
         last = last._replace(seq=last.seq + 1, timeline=timeline, body=body)
         finish(journal.append(last, last.writer, timeline))
 
-    small, large = map(secrets.token_bytes, (_SMALL_BYTES, _LARGE_BYTES))  # Nothing can compress these.
+    # Random bytes, so that nothing can compress them.
+    small, large = map(secrets.token_bytes, (_SMALL_BYTES, _LARGE_BYTES))
     return Commits(
         small_ms=_times(lambda: append(small), _SMALL_S, _SMALL_MAX, signals),
         large_ms=_times(lambda: append(large), _LARGE_S, _LARGE_MAX, signals),
@@ -125,7 +129,7 @@ def _appends(journal: PostgresJournal, signals: Sequence[int]) -> Commits:
 
 
 def _drop(connection: DatabaseConnection, schema: str) -> None:
-    """Raises Failure if the schema may be left."""
+    """Drops the scratch schema, with retries. Raises Failure if the schema may still exist."""
     drop = f"DROP SCHEMA IF EXISTS {schema} CASCADE"
     for attempt in range(1, _DROPS + 1):
         try:

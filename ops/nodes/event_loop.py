@@ -15,8 +15,9 @@ T = TypeVar("T")
 
 
 def run_process(options: Options, main: Callable[[], Awaitable[T]]) -> T:
-    """Like ``trio.run``. A guest's passes cost more, so trio stays in charge where they outweigh the rounds:
-    with the etcd API under load, and in the standbys on PostgreSQL, which run no rounds."""
+    """Runs ``main`` like ``trio.run``, but on Linux as a trio guest of the engine's own loop. In guest mode
+    each trio iteration costs more, so plain trio is used where its work outweighs the engine's: with the etcd
+    API, and with PostgreSQL, whose standbys run no engine rounds."""
     if sys.platform != "linux" or options.etcd or options.database:
         return trio.run(main)
-    return Host(may_pace=options.grpc is None).run(main)  # Tasks serve the gRPC API.
+    return Host(may_pace=options.grpc is None).run(main)  # No pacing with gRPC: trio tasks serve it.

@@ -23,41 +23,50 @@ from quorate.shards.runtime.process import interpreter
 Verdict = Literal["fit", "weak", "unfit"]
 
 SYNC_WEAK_MS: Final = 10.0
-"""A write takes at least as long as the syncs of a majority. Common SSDs sync in 0.1 to 5 ms."""
+"""A slower disk sync is rated weak. A write takes at least as long as the syncs of a majority, and common
+SSDs sync in 0.1 to 5 ms."""
 SYNC_UNFIT_MS: Final = 100.0
-"""Followers elect another leader after 500 ms of silence. A disk that often takes 100 ms will take that long
-under load."""
+"""A slower disk sync is rated unfit. Followers elect another leader after 500 ms of silence, and a disk that
+often takes 100 ms will take 500 ms under load."""
 PAUSE_WEAK_MS: Final = 50.0
-"""A tick of the groups' timeouts."""
+"""A longer scheduling pause is rated weak. The limit is one tick of the Raft groups' timers."""
 PAUSE_UNFIT_MS: Final = 250.0
-"""Half of the silence after which followers elect another leader."""
+"""A longer scheduling pause is rated unfit. The limit is half of the silence after which followers elect
+another leader."""
 CPUS_WEAK: Final = 2.0
-"""One runs the node's engine; syncs and the database's compactions need another at the same time."""
+"""Fewer CPUs are rated weak. One CPU runs the node's engine; syncs and the store's compactions need another
+at the same time."""
 STEPS_WEAK: Final = 10.0
-"""Million steps of Python a second. With fewer, a node serves less than half of the documented load."""
+"""A CPU that runs fewer million Python loop iterations per second is rated weak: a node would serve less than
+half of the documented load."""
 DRIFT_UNFIT: Final = 0.01
-"""Leases allow clocks that differ by 2 %, so each may be wrong by half of that."""
+"""A larger relative clock drift is rated unfit. Leases tolerate clock rates that differ by 2 %, so each clock
+may be off by half of that."""
 CLOCK_WEAK_US: Final = 1.0
-"""A node reads the clock several times for each round. Hardware clocks take 0.05 µs, emulated ones more."""
+"""A clock that takes more microseconds to read is rated weak, since a node reads it several times per engine
+round. Hardware clocks take 0.05 µs, emulated ones more."""
 FILES_RESERVED: Final = 1024
-"""Open files that a node keeps for its tables and peers."""
+"""The file descriptors that a node reserves for its store's table files and its peer connections."""
 CLIENTS_WEAK: Final = 10_000
 MEMORY_WEAK: Final = 512 << 20
-"""A node with millions of entries needs 300 MB, and the system needs some to cache tables."""
+"""Less available memory is rated weak. A node with millions of entries needs 300 MB, and the system needs
+some to cache table files."""
 MEMORY_UNFIT: Final = 128 << 20
-"""An idle node needs 80 MB."""
+"""Less available memory is rated unfit. An idle node needs 80 MB."""
 LOG_BYTES: Final = 256 << 20
 """A leader keeps up to this much of a group's log for a follower that lags."""
 SPACE_UNFIT: Final = 1 << 30
-"""Compactions need room before they free any."""
+"""Less free disk space is rated unfit, since compactions need space before they free any."""
 
 _SYNC_S: Final = 2.0
 _SYNCS_MIN: Final = 20
 _RECORD: Final = bytes(4096)
 _FILE_MAX: Final = 16 << 20
-"""The file starts again at this size, because a fast disk would write gigabytes in the time."""
+"""The test file is truncated at this size, because a fast disk would write gigabytes during the
+measurement."""
 _SPACE_DIVISOR: Final = 8
-"""The file takes at most this part of the free space, which a node on the same disk may need."""
+"""The test file takes at most the free space divided by this, since a node on the same disk may need the
+rest."""
 _PAUSES_S: Final = 1.5
 _NAP_S: Final = 0.001
 _STEPS_TIMED: Final = 200_000
@@ -71,7 +80,7 @@ _OWN_CGROUPS: Final = Path("/proc/self/cgroup")
 
 
 class Finding(NamedTuple):
-    """One property of the host."""
+    """The result of one check: its name, the measured value as text, the verdict and the reason."""
 
     check: str
     found: str
@@ -90,9 +99,9 @@ class Measurements:
     """The longest time for which a waiting process did not run."""
     processors: float
     steps: float
-    """Million steps of Python a second."""
+    """Millions of Python loop iterations per second."""
     drift: float
-    """Difference between the clock that nodes use and the hardware's, as a part of the time that passed."""
+    """The relative difference in rate between the monotonic clock that nodes use and the hardware clock."""
     clock_us: float
     """Time to read the clock."""
     files: float
@@ -131,7 +140,7 @@ def measure(folder: Path) -> Measurements:
 
 
 def judge(host: Measurements, groups: int) -> list[Finding]:
-    """Whether the host is fit for a node of ``groups`` groups."""
+    """Returns findings on whether the host is fit for a node of ``groups`` groups."""
     return list(_findings(host, groups))
 
 
@@ -209,7 +218,8 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
 
 
 def judged(check: str, found: str, value: float, *, weak: float, unfit: float, reason: str) -> Finding:
-    """Judges a value of which less is better. Callers negate the value and its limits if more is better."""
+    """Returns a finding for a value where less is better, by comparing it with the ``weak`` and ``unfit``
+    limits. If more is better, callers negate the value and the limits."""
     verdict: Verdict = "unfit" if value > unfit else "weak" if value > weak else "fit"
     return Finding(check, found, verdict, "" if verdict == "fit" else reason)
 
@@ -257,8 +267,8 @@ def _size(count: float) -> str:
 
 
 def sync_times(folder: Path) -> list[float]:
-    """Milliseconds for each of many syncs of a growing file, as the write-ahead log does them. Ends early if
-    the disk is full."""
+    """Repeatedly appends to a file and syncs it, as the write-ahead log does. Returns each sync's duration in
+    ms. Ends early if the disk is full."""
     found: list[float] = []
     disk = os.statvfs(folder)
     room = min(_FILE_MAX, disk.f_bavail * disk.f_frsize // _SPACE_DIVISOR)
@@ -283,9 +293,9 @@ def sync_times(folder: Path) -> list[float]:
 
 
 def _clocks() -> tuple[float, float]:
-    """The clock that nodes use and the one of the hardware, read at the same moment."""
+    """Returns simultaneous readings of the monotonic clock that nodes use and of the raw hardware clock."""
     found: list[tuple[float, float, float]] = []
-    for _ in range(100):  # A pause between the calls would look like a difference.
+    for _ in range(100):  # Keep the tightest sample: a pause between reads would look like drift.
         before = time.monotonic()
         hardware = time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
         after = time.monotonic()
@@ -305,8 +315,8 @@ def _longest_pause() -> float:
 
 
 def _speed() -> tuple[float, float]:
-    """Million steps of Python a second, and microseconds to read the clock: the best of several tries, since
-    other processes only make them worse."""
+    """Returns millions of Python loop iterations per second, and the microseconds to read the clock. Each is
+    the best of several tries, since other processes can only make it worse."""
     steps = clock = math.inf
     for _ in range(5):
         began = time.thread_time()
@@ -341,7 +351,7 @@ def memory_limit() -> float:
 def _memory() -> float:
     """Bytes that this process could still get; infinite if unknown."""
     found = math.inf
-    with suppress(OSError):  # A hardened service cannot see it.
+    with suppress(OSError):  # A hardened service cannot read /proc/meminfo.
         for line in Path("/proc/meminfo").read_text().splitlines():
             if line.startswith("MemAvailable:"):
                 found = int(line.split()[1]) << 10
@@ -349,8 +359,9 @@ def _memory() -> float:
 
 
 def _limits(controller: str, name: str) -> Iterator[str]:
-    """The contents of a control file, for the process's control group and those around it. ``controller`` is
-    that of cgroup v1; empty for v2. A container sees its own group as the root, whatever its path is."""
+    """Yields the contents of the control file ``name`` for the process's cgroup and its ancestors.
+    ``controller`` is the cgroup v1 controller, or empty for v2. A container sees its own cgroup as the root,
+    whatever its path is."""
     try:
         groups = [line.split(":", 2) for line in _OWN_CGROUPS.read_text().splitlines()]
     except OSError:

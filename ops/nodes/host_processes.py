@@ -3,7 +3,7 @@
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
 *k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
 runs, until it has handed its replicas over; then its store is deleted. A directory that may have the last
-copy of a group always stays. The port of ``--health`` exists once, and answers for all nodes.
+copy of a group always stays. There is only one ``--health`` port, which answers for all nodes.
 """
 
 from __future__ import annotations
@@ -56,15 +56,15 @@ PROCESSES_MAX: Final = 32
 NODE_MIB: Final = 512
 """The memory that docs/run/plan.md asks for a node with the default cache."""
 STOP_S: Final = 25.0
-"""For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
+"""Seconds that a node gets to hand over its leaderships and close its store. The systemd unit allows 30 s."""
 _POLL_S: Final = 0.2
 _STARTING: Final = "its process to start"
 Served = Callable[[], Awaitable[None]]
 
 
 def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
-    """The number of processes. ``auto`` leaves a quarter of the cores to syncs and compactions, and stays
-    within a container's memory. Raises Failure."""
+    """Returns the number of processes for a value of ``--processes``. ``auto`` leaves a quarter of the cores
+    to syncs and compactions, and stays within a container's memory. Raises Failure."""
     text = "1" if given is None else str(given).strip().lower()
     if text == "auto":
         fitting = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
@@ -75,7 +75,7 @@ def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int
 
 
 def directory_of(data: Path, number: int) -> Path:
-    """The directory of a host's node, counted from 1."""
+    """Returns the data directory of the host's node with this number, counted from 1."""
     return data if number == 1 else data / f"+{number}"
 
 
@@ -85,16 +85,16 @@ def further_numbers(data: Path) -> list[int]:
 
 
 def is_kept(directory: Path) -> bool:
-    """Whether a further node's directory may have the last copy of a group, so that only an operator may
-    delete it."""
-    from quorate.shards.storage.store.directory import may_be_last_copy  # which the supervisor seldom needs
+    """Whether the directory of one of the host's extra nodes (all but the first) may have the last copy of a
+    group, so that only an operator may delete it."""
+    from quorate.shards.storage.store.directory import may_be_last_copy  # the supervisor rarely needs this
 
     return is_member(directory) or bool(foreign_store(directory)) or may_be_last_copy(directory)
 
 
 def _is_unused(directory: Path) -> bool:
-    """Whether a directory without the cluster's admission has no replica. One that has only lost its
-    admission has replicas."""
+    """Whether a directory that lacks the ``admission`` file holds no replicas. It may hold some if only that
+    file was lost."""
     from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
     from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
     from quorate.shards.storage.store.own_files import is_own_file
@@ -114,7 +114,8 @@ def _is_unused(directory: Path) -> bool:
 
 
 def _delete(directory: Path, is_needed: bool) -> None:
-    """Deletes a further node's store. ``is_needed``: a new node gets the directory. Raises OSError."""
+    """Deletes the store of one of the host's extra nodes. ``is_needed`` says that a new node will use the
+    directory. Raises OSError."""
     from quorate.shards.storage.store.set_aside import delete_store, remove_if_empty
 
     if not directory.is_dir():
@@ -152,7 +153,8 @@ def _node_of(first: NodeConfig, number: int, count: int) -> NodeConfig:
         grpc=first.grpc and moved(first.grpc),
         etcd=tuple((moved(one), space) for one, space in first.etcd),
         etcd_settings=replace(first.etcd_settings, advertise=advertised),
-        # With the first node's address it finds its cluster even after the host's addresses have changed.
+        # With the first node's address, this node finds its cluster even after the host's addresses have
+        # changed.
         cluster={**first.cluster, name: moved(first.cluster[first.name])},
         join=tuple(dict.fromkeys(members)),
         spare=False,
@@ -187,12 +189,13 @@ async def answering(
     warnings: Callable[[], dict[str, str]] = dict,
 ) -> AsyncIterator[None]:
     """Serves ``--health`` during the block, in a process that runs no node itself. ``hosts``: the host's
-    names. ``problems`` returns the conditions by name, each with what is wrong, or an empty text.
-    ``warnings`` returns those that do not keep the host from serving. Raises Failure if it cannot listen."""
+    names. ``problems`` returns each readiness condition's name with its problem, or with an empty string if
+    it is met. ``warnings`` returns the problems that do not keep the host from serving. Raises Failure if it
+    cannot listen."""
     if address is None:
         yield
         return
-    from quorate.shards.engine.health.readiness import Check  # Without the port, none of this is loaded.
+    from quorate.shards.engine.health.readiness import Check  # Imported only if there is a health port.
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     def conditions() -> list[Check]:
@@ -211,25 +214,27 @@ async def answering(
 
 
 class Plan:
-    """The nodes that options ask for: one in this process, or several in processes of their own."""
+    """The nodes that the options ask for: one node in this process, or several nodes in separate
+    processes."""
 
     def __init__(self, options: Options) -> None:
-        """Raises Failure."""
+        """Checks the options, and works out which nodes to run. Raises Failure."""
         self.options: Final = msgspec.structs.replace(options, processes=None)
         self.settings: Final = settings(self.options)
         self.first: Final = self.settings.node
         self.count: Final = count_of(options.processes, options.parsed("cache_mib"))
         further = [] if self.settings.database else further_numbers(self.first.data)
         self.numbers: Final = sorted({*range(1, self.count + 1), *further})
-        """The nodes to run. Those above ``count`` are left from an earlier start, and leave the cluster."""
+        """The numbers of the nodes to run. Nodes above ``count`` are left over from an earlier start, and
+        will leave the cluster."""
         if len(self.numbers) > 1:
             if self.settings.database is not None:
                 raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
             _check(self.first, self.numbers[-1])
 
     async def run(self, *, until_eof: bool, served: Served | None = None) -> int:
-        """Runs the nodes until a signal, or until the cluster has removed them. ``served`` runs beside them
-        from when the first one serves. Returns the exit code. Raises Failure."""
+        """Runs the nodes until a signal, or until the cluster has removed them. ``served`` starts in the
+        background once the first node serves. Returns the exit code. Raises Failure."""
         first = self.first
         if len(self.numbers) == 1:
             from quorate.ops.nodes import serve  # loads the store, which no other command needs
@@ -266,7 +271,7 @@ class Plan:
 
 
 class _Host:
-    """The processes of this host."""
+    """Supervises the node processes of this host."""
 
     def __init__(self, plan: Plan, served: Served | None) -> None:
         first, numbers = plan.first, plan.numbers
@@ -276,18 +281,19 @@ class _Host:
         self._served: Final = served
         self._options_json: Final = msgspec.json.encode(plan.options).decode()
         self.manager: Final = ServiceManager()
-        os.environ.pop("NOTIFY_SOCKET", None)  # Only this process speaks for the service.
+        os.environ.pop("NOTIFY_SOCKET", None)  # Only this process reports to systemd.
         self._send, self._events = trio.open_memory_channel[Event](math.inf)
         self._is_member: Final = trio.Event()
-        """Set once the first node serves. It has made ``DIR`` then, and the cluster has not replaced it."""
+        """Set once the first node serves. By then it has created the data directory, and it is known not to
+        have been replaced by the cluster."""
         self._ready: Final = trio.Event()
         self._waits: Final = {
             process_name(first.name, number): _STARTING
             for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
         }
-        """The unmet condition of each node; empty if it serves. New nodes join in the background, and count
-        from then on."""
+        """For each node: the condition that it waits for, or an empty string if it serves. New nodes join in
+        the background, and are added only once they have joined."""
         self.scope = trio.CancelScope()
         self.code = DONE
 
@@ -348,7 +354,7 @@ class _Host:
                     except OSError as error:
                         log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
                         return
-                if number > self._count:  # It has left the cluster, and no new node takes its place.
+                if number > self._count:  # The node has left, and no new node takes its place.
                     return
             await self._supervise(number)
 
@@ -378,7 +384,7 @@ class _Host:
             elif event.pause_s is None:
                 self._waits.pop(event.name, None)
             elif is_first and event.code > 0 and not self._is_member.is_set():
-                self.code = event.code  # It cannot start, and has said why.
+                self.code = event.code  # The first node cannot start, and has printed why.
                 self.scope.cancel()
                 return
             else:
@@ -393,7 +399,8 @@ class _Host:
             self._ready.set()
 
     def problems(self) -> dict[str, str]:
-        """The conditions for the host to be ready, each with its problem."""
+        """Returns each readiness condition of the host with its problem, or with an empty string if it is
+        met."""
         found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
         is_stopping = self.scope.cancel_called or self._first.name not in found
         return {**found, "stopping": "the host is about to stop" if is_stopping else ""}
@@ -415,8 +422,8 @@ class _Host:
 
 
 def _lacks(own: NodeConfig, running: RunningNode) -> str:
-    """The condition that keeps a node from serving. The first node also reports each voter of its host that
-    cannot start."""
+    """Returns the condition that keeps a node from serving, or an empty string. The host's first node also
+    reports each voter on its host that cannot start."""
     return running.waits_for() or missing_directory(
         own.name, own.data, own.siblings, running.cluster.voters_away
     )
@@ -430,14 +437,14 @@ def _main(number: int, count: int, numbers: list[int], options_json: str) -> int
         options = msgspec.json.decode(options_json, type=Options)
         chosen = settings_of(settings(options), number, count)
         logs.configure(chosen.log_level)
-        structlog.contextvars.bind_contextvars(process=chosen.node.name)  # All write to one log.
-        faulthandler.enable()  # For a node that is ended since it hangs.
+        structlog.contextvars.bind_contextvars(process=chosen.node.name)  # All nodes write to one log.
+        faulthandler.enable()  # Dumps the stacks if the node is killed because it hangs.
         if number == 1:
             siblings = frozenset(process_name(chosen.node.name, other) for other in numbers[1:])
             chosen = replace(chosen, node=replace(chosen.node, siblings=siblings))
         lacks = partial(_lacks, chosen.node)
         return run_process(options, partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
-    except BaseException as error:  # Nothing above would report it to the user.
+    except BaseException as error:  # No caller would report the error to the user.
         return report(error)
 
 

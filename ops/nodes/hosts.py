@@ -10,9 +10,9 @@ from quorate.ops.cli.exits import Failure, UsageError
 from quorate.router.addresses import numeric_address
 
 _ADDRESS: Final = re.compile(r"(\[(?P<inner>[^\s\]]+)\]|(?P<host>[^\s:]+))(:\d+)?")
-"""A host, perhaps with a port."""
+"""Matches a host with an optional port."""
 _LABEL: Final = re.compile(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?")
-"""A part of a host name."""
+"""Matches one dot-separated label of a host name."""
 
 
 class Address(NamedTuple):
@@ -26,13 +26,15 @@ class Address(NamedTuple):
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether it means all addresses of a host: a node can listen there, but clients cannot connect."""
+        """Whether the address stands for all interfaces of a host: a node can listen there, but clients
+        cannot connect to it."""
         number = numeric_address(self.host)
         return number is not None and number.is_unspecified
 
     @property
     def loopback(self) -> bool:
-        """Whether only this host can reach it. Host names other than ``localhost`` count as reachable."""
+        """Whether only this host can reach the address. Host names other than ``localhost`` count as
+        reachable from other hosts."""
         number = numeric_address(self.host)
         return self.host == "localhost" if number is None else number.is_loopback
 
@@ -52,12 +54,13 @@ def parse_address(text: str, flag: str) -> Address:
 
 
 def host_of(given: str, *, wildcard: bool = False) -> str:
-    """The host in ``--host``: a name or an IP address, perhaps with a port, as programs dial it. Raises
-    UsageError for anything else. ``wildcard``: whether the name may begin with ``*.``."""
+    """Returns the normalized host in a ``--host`` value, which is a name or an IP address with an optional
+    port. Raises UsageError for anything else. With ``wildcard``, the name may begin with ``*.``."""
     text = given.strip()
     found = None if ":" in text and numeric_address(text) else _ADDRESS.fullmatch(text)
     host = text if found is None else found["inner"] or found["host"]
-    number = None if host.split() != [host] else numeric_address(host)  # It would ignore all after a space.
+    # The address parser would ignore everything after a space.
+    number = None if host.split() != [host] else numeric_address(host)
     if number is not None:
         if number.is_unspecified:
             raise UsageError(f"--host {given}: name the address at which others reach the node")
@@ -74,7 +77,7 @@ def host_of(given: str, *, wildcard: bool = False) -> str:
 
 
 def bind_error(host: str, port: int) -> OSError | None:
-    """Why a node could not listen at a port of an IP address; None if it could."""
+    """Tries to bind a port on an IP address. Returns the error, or None if a node could listen there."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -27,15 +27,15 @@ from quorate.router.tls.revoked import read_revoked, take_lists
 from quorate.shards.storage.store.small_file import sync_directory
 
 CA: Final = "ca"
-"""The name of the CA's files."""
+"""The base name of the CA's certificate and key files."""
 CERTIFICATES_ONLY: Final = "ca-certificates-only.pem"
-"""The certificates in the CA's file without its lists of revoked ones. Programs that use etcd's client for Go
-refuse a file with such a list. No certificate that is created here gets this file's name."""
+"""The name of a file with the CA's certificates but without its revocation lists, which etcd's Go client
+refuses to load. The name cannot collide with that of a certificate created here."""
 LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
-"""Every node's certificate names them, for commands on its own host."""
+"""Host names that every node's certificate includes, for commands on the node's own host."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,62}")
 _BACKDATED: Final = timedelta(hours=1)
-"""The clocks of other hosts may be behind."""
+"""Certificates are valid from this long before their creation, since other hosts' clocks may be behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class Issued:
     certificate: Path
     key: Path
     names: tuple[str, ...]
-    """The hosts that it names."""
+    """The host names and addresses that the certificate is valid for."""
     expires: datetime
 
 
@@ -80,8 +80,8 @@ def create_client(directory: Path, name: str, days: int, *, force: bool = False)
 
 
 def revoke(directory: Path, name: str) -> int:
-    """Adds a certificate to the list of revoked ones in the CA's file. Returns how many that has. Raises
-    Failure."""
+    """Adds a certificate to the revocation list in the CA's file. Returns the number of certificates on that
+    list. Raises Failure."""
     if name == CA:
         raise UsageError("the CA cannot revoke itself: create another one, and change to it")
     with _locked(directory):
@@ -90,8 +90,8 @@ def revoke(directory: Path, name: str) -> int:
 
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """Makes other commands wait for a CA's directory. Otherwise one would overwrite the revocation of
-    another, or leave its key beside the other's certificate."""
+    """Holds an exclusive lock on a CA's directory. Without it, concurrent commands could overwrite each
+    other's revocations, or leave one's key next to the other's certificate."""
     with ExitStack() as stack:
         with trying_to(f"lock {directory}"):
             try:
@@ -233,7 +233,7 @@ def _load_ca(directory: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivate
         raise Failure(f"the CA in {directory} cannot be used: {error}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise Failure(f"the CA in {directory} was created by another tool; sign certificates with that")
-    for certificate in certificates:  # While the CA is being changed, the file has two.
+    for certificate in certificates:  # During a CA rotation, the file has two certificates.
         if certificate.public_key() == key.public_key():
             return certificate, key
     raise Failure(f"ca.key in {directory} belongs to no certificate in ca.crt; copy both files of the CA")
@@ -267,7 +267,8 @@ def _write(
 
 
 def _write_certificates_only(directory: Path, content: bytes) -> None:
-    """Writes the certificates in the CA's file, which has this content, to a file of their own."""
+    """Writes only the certificates from ``content``, the CA's file, to a separate file without revocation
+    lists."""
     certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in certificates_in(content))
     with trying_to(f"write to {directory}"):
         _create(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)

@@ -13,15 +13,16 @@ _LETTERS: Final = "abcdefghijkmnpqrstuvwxyz23456789"
 """32 letters and digits that look different from each other."""
 _ID_LENGTH: Final = 12
 _SECRET_LENGTH: Final = 32
-"""160 bits."""
+"""The secret's length in characters, which gives 160 bits."""
 _MEMORY_KIB: Final = 19 * 1024
 _ROUNDS: Final = 2
-"""About 20 ms of work for a node of an older release. The secret is too long to guess anyway."""
+"""The Argon2 time cost: about 20 ms of work for a node of an older release. It can be low, since the secret
+is too long to guess anyway."""
 
 
 def new_token(user: str, note: str = "") -> tuple[str, Token]:
-    """A new token, and what the cluster keeps of it."""
-    from argon2 import PasswordHasher  # which takes time to load
+    """Creates a token. Returns its text for the user, and the hashed record that the cluster stores."""
+    from argon2 import PasswordHasher  # slow to import
 
     letters = [secrets.choice(_LETTERS) for _ in range(_ID_LENGTH + _SECRET_LENGTH)]
     text = f"{HEAD}_{''.join(letters[:_ID_LENGTH])}_{''.join(letters[_ID_LENGTH:])}"

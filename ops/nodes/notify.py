@@ -19,15 +19,17 @@ from quorate.shards.logs import log
 STATUS_S: Final = 5.0
 """Time between two checks of the node's state while it serves."""
 STARTING_S: Final = 1.0
-"""The same while it starts."""
+"""Seconds between two checks of the node's state while it starts."""
 OUTAGE_S: Final = 5.0
-"""A node whose groups lack a quorum for so long counts as started. Until then its peers may be connecting."""
+"""A node whose groups lack a quorum for this many seconds is reported as started anyway. Until then its peers
+may still be connecting."""
 SERVES_OTHERS: Final = "; meanwhile it serves the other groups"
-"""Ends the text that says what such a node waits for."""
+"""The suffix of the status text of a node that waits only for groups without a quorum."""
 _PINGS_PER_TIMEOUT: Final = 3
-"""Pings in the time after which the service manager restarts a silent node."""
+"""The number of pings sent within each watchdog timeout, after which the service manager restarts a silent
+node."""
 _SEND_S: Final = 2.0
-"""Timeout of a message. Only a service manager that hangs itself does not take it at once."""
+"""The timeout for sending a message, in seconds. Sending blocks only if the service manager itself hangs."""
 
 
 class ServiceManager:
@@ -51,10 +53,10 @@ class ServiceManager:
         serving: Callable[[], str],
         serves_others: Callable[[], bool] = bool,
     ) -> None:
-        """Reports the node's state until cancelled: that it is ``ready``, what it ``waits_for``, and to the
-        watchdog that the event loop runs. A loop that hangs sends nothing, so the node is restarted.
-        ``serves_others``: only groups without a quorum keep the node from being ready. That ends its start,
-        too, since they may be down for long."""
+        """Reports the node's state until cancelled: readiness once ``ready`` is set, the status from
+        ``waits_for`` or ``serving``, and watchdog pings. An event loop that hangs sends no pings, so the node
+        is restarted. ``serves_others`` returns whether only groups without a quorum keep the node from being
+        ready. That also counts as started after a while, since those groups may be down for long."""
         if self._address is None:
             return
         has_reported, due_s = False, math.inf
@@ -77,7 +79,8 @@ class ServiceManager:
                 await ready.wait()
 
     async def tell(self, *fields: str, status: str = "") -> None:
-        """Sends ``fields`` and a changed ``status``. A failure is logged once: the node serves without it."""
+        """Sends ``fields``, and ``status`` if it has changed. A failure is only logged, once: the node can
+        serve without the service manager."""
         status = " ".join(status.split())
         if status and status != self._status:
             self._status = status
@@ -104,7 +107,7 @@ def _socket_address(text: str) -> str | None:
 
 
 async def _send(address: str, message: bytes) -> None:
-    """Opens the socket anew for each message, so that a restarted service manager is reached, too."""
+    """Sends a datagram through a new socket, so that it also reaches a restarted service manager."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         sender.setblocking(False)
         sender.connect(address)

@@ -1,7 +1,7 @@
 """Finds the address to advertise for a node that listens at all addresses.
 
-It reads the routing table and sends nothing. A hardened service can do that, too: ``/proc`` may have nothing
-but processes, and netlink sockets, which ``socket.if_nameindex`` needs, may be denied.
+It reads the routing table and sends nothing. That also works in a hardened service, where ``/proc`` may show
+only processes, and where netlink sockets (which ``socket.if_nameindex`` needs) may be denied.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _LOOPBACK: Final = "lo"
 
 
 def own_address(*, ipv6: bool) -> str | None:
-    """This host's IPv4 address, or with ``ipv6`` its IPv6 address if it has one; a loopback address
-    without a network. None on systems other than Linux."""
+    """Returns this host's IPv4 address, or with ``ipv6`` its IPv6 address if it has one. Returns a loopback
+    address if there is no network, and None on systems other than Linux."""
     try:
         return (_own_ipv6() if ipv6 else None) or _own_ipv4()
     except FileNotFoundError:

@@ -39,17 +39,19 @@ LOST_PERCENT_MAX: Final = 20
 
 
 def node_config(settings: Settings) -> NodeConfig:
-    """The configuration to run the node with. It has the parts that a supervisor neither loads nor logs."""
+    """Returns the configuration to run the node with. It adds message loss for benchmarks and etcd's backup
+    streaming here, so that a supervisor process neither imports nor logs them."""
     node = replace(settings.node, engine=replace(settings.node.engine, lost_ppm=_lost_ppm()))
     if not node.etcd:
         return node
-    from quorate.ops.backups.streaming import stream_backup  # which other nodes need not load
+    from quorate.ops.backups.streaming import stream_backup  # only needed with the etcd API
 
     return replace(node, etcd_settings=replace(node.etcd_settings, stream_backup=stream_backup))
 
 
 def _lost_ppm() -> int:
-    """The messages between replicas that the node drops for a benchmark, per million. Raises Failure."""
+    """Returns how many messages between replicas, per million, the node drops for a benchmark, as set by
+    ``QUORATE_LOSE_PERCENT``. Raises Failure."""
     text = os.environ.get("QUORATE_LOSE_PERCENT") or "0"
     if not (text.isascii() and text.isdigit() and int(text) <= LOST_PERCENT_MAX):
         raise Failure(f"QUORATE_LOSE_PERCENT={text}: expected a whole number from 0 to {LOST_PERCENT_MAX}")
@@ -66,8 +68,9 @@ async def run(
     waits_for_supervisor: Callable[[RunningNode], str] | None = None,
 ) -> int:
     """Runs the node until a signal, or with ``until_eof`` until standard input ends. Returns the exit code.
-    ``served`` runs beside the node from when it serves. ``waits_for_supervisor`` tells what the node lacks,
-    for a supervisor that reads standard output. Raises Failure if the node cannot start or fails."""
+    ``served`` starts in the background once the node serves. ``waits_for_supervisor`` returns what the node
+    still waits for, which is printed regularly for a supervisor that reads standard output. Raises Failure if
+    the node cannot start or fails."""
     ended: list[int] = []
     manager = ServiceManager()
     if settings.node.machines:

@@ -4,8 +4,8 @@ A child reports that it serves with a line that begins with ``ready:`` on standa
 is an empty pipe that closes when this process ends, even by KILL, so that ``serve --until-eof`` never
 outlives it.
 
-A child may also repeat a line ``waits:``, followed by what it lacks to serve. From the first such line on, a
-child that falls silent counts as hanging, and is ended.
+A child may also repeat a line ``waits:``, as a heartbeat, followed by what it still needs before it can
+serve. From the first such line on, a child that falls silent counts as hanging, and is killed.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ PAUSE_MAX_S: Final = 4.0
 """The pause doubles up to this while a process never becomes ready. It is short, so that a node with a full
 disk serves soon after there is space again."""
 GRACE_S: Final = 5.0
-"""Time from TERM to KILL."""
+"""Seconds between SIGTERM and SIGKILL when a child is stopped."""
 BEAT_S: Final = 0.5
-"""Time between two lines ``waits:``."""
+"""Seconds between a child's heartbeats, the ``waits:`` lines on its standard output."""
 SILENT_BEATS: Final = 4
-"""A child that misses this many beats does not serve."""
+"""A child that misses this many heartbeats counts as not serving."""
 HANGING_BEATS: Final = 120
-"""A child that misses this many beats is killed."""
+"""A child that misses this many heartbeats is killed."""
 SILENT: Final = "its event loop, which stands still"
 
 
@@ -48,19 +48,20 @@ class Service:
     """If this file exists when the process ends, it is not restarted."""
     grace_s: float = GRACE_S
     waits: Callable[[str], object] | None = None
-    """Given to watch the child. It is told what the child waits for; nothing if it serves."""
+    """If set, the child's heartbeats are monitored. The callback receives what the child waits for, or an
+    empty string if it serves."""
     hanging_beats: int = HANGING_BEATS
 
 
 class Started(NamedTuple):
-    """A process has started, but does not serve yet."""
+    """Event: a process has started, but does not serve yet."""
 
     name: str
     pid: int
 
 
 class Ready(NamedTuple):
-    """A process serves."""
+    """Event: a process has begun to serve."""
 
     name: str
     pid: int
@@ -89,8 +90,8 @@ async def supervise(
     """
     backoff = Pauses(min(2 * pause_s, PAUSE_MAX_S), PAUSE_MAX_S)
     while True:
-        # Its own process group, so that Ctrl-C at the terminal does not reach it. Not its own session: the
-        # kernel may divide CPU time by session first.
+        # Give the child its own process group, so that Ctrl-C at the terminal does not reach it. Do not give
+        # it its own session, since the kernel may divide CPU time by session first.
         process = await trio.lowlevel.open_process(
             service.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
         )
@@ -114,7 +115,7 @@ async def supervise(
 
 
 class _Output:
-    """The standard output of a child."""
+    """Reads a child's standard output, and watches it for ``ready:`` lines and heartbeats."""
 
     def __init__(
         self, process: trio.Process, service: Service, events: trio.MemorySendChannel[Event]
@@ -123,7 +124,8 @@ class _Output:
         self._service: Final = service
         self._events: Final = events
         self._missed = 0
-        """Beats since the last line. Unlike seconds, they do not pass while the whole host is paused."""
+        """Heartbeat intervals since the child's last heartbeat. Unlike elapsed time, this count does not grow
+        while the whole host is paused."""
 
     async def read(self) -> bool:
         """Reads to the end. Returns whether there was a ``ready:`` line."""

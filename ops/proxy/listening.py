@@ -19,7 +19,8 @@ UNIX: Final = "unix:"
 
 @contextmanager
 def listening(address: str) -> Iterator[tuple[socket.socket, str]]:
-    """A listening socket, and the address by which clients reach it. Raises Failure."""
+    """Yields a socket that listens at ``address``, and the address by which clients reach it. Raises
+    Failure."""
     with ExitStack() as stack:
         try:
             if address.startswith(UNIX):
@@ -61,17 +62,17 @@ def _unix(name: str) -> Iterator[socket.socket]:
         opened.bind(name)
         own = path.stat()
         try:
-            path.chmod(0o600)  # No client can connect before it listens.
+            path.chmod(0o600)  # In time: no client can connect before listen().
             opened.listen(socket.SOMAXCONN)
             yield opened
         finally:
             with suppress(FileNotFoundError):
-                if os.path.samestat(own, path.stat()):  # Else it is that of a successor.
+                if os.path.samestat(own, path.stat()):  # Otherwise the file belongs to a newer proxy.
                     path.unlink()
 
 
 def _is_stale(path: Path) -> bool:
-    """Whether it is a socket that a killed process has left."""
+    """Whether the path is a Unix socket that a killed process has left behind."""
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
         return path.is_socket() and probe.connect_ex(str(path)) == errno.ECONNREFUSED

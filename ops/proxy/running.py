@@ -1,6 +1,6 @@
 """Runs the proxy, until it gets a stop signal and no program needs it any more.
 
-Callers show a secret. One that has it acts with the proxy's certificate and token.
+Callers authenticate with a secret. A caller that has it acts with the proxy's certificate and token.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ _PROGRAM: Final = Caller("")
 
 
 def find_secret(file: str | None) -> bytes:
-    """Reads ``file``, or else the variables. Creates a file that is missing. Raises Failure."""
+    """Returns the proxy's secret from ``file``, or else from the environment variables. Creates the secret
+    file if it is missing. Raises Failure."""
     if not file and os.environ.get(VARIABLE):
         return _checked(os.environ[VARIABLE], f"${VARIABLE}")
     file = file or os.environ.get(FILE_VARIABLE)
@@ -72,7 +73,8 @@ def find_secret(file: str | None) -> bytes:
 
 
 def _create(path: Path) -> None:
-    """The file appears whole and private, since a program may be waiting for it."""
+    """Creates a file with a new random secret. The file appears atomically and with private permissions,
+    since a program may be waiting for it."""
     with tempfile.NamedTemporaryFile("wb", buffering=0, dir=path.parent) as draft:
         draft.write(f"{secrets.token_urlsafe(32)}\n".encode())
         os.fsync(draft.fileno())
@@ -88,7 +90,8 @@ def _checked(text: str, source: str) -> bytes:
 
 
 class _SecretGate(Gate):
-    """Checks one secret in place of users. All programs that know it count as one caller."""
+    """Authenticates callers by one shared secret instead of user accounts. All programs that know the secret
+    count as one caller."""
 
     def __init__(self, secret: bytes) -> None:
         super().__init__()
@@ -99,10 +102,11 @@ class _SecretGate(Gate):
 
 
 class Proxy:
-    """The service's ``Place``."""
+    """Connects the gRPC service to the cluster from a proxy process. It implements the service's ``Place``
+    protocol."""
 
     def __init__(self, cluster: CommonOptions, secret: bytes) -> None:
-        """Raises Failure for a wrong URL, certificate or token. Needs no node."""
+        """Raises Failure for an invalid URL, certificate or token. Does not contact a node."""
         with reported_as(UsageError, ValueError):
             self._url: Final = parse_url(cluster.address)
             self._identity: Final = cluster.identity()
@@ -123,28 +127,31 @@ class Proxy:
         )
 
     def can_move_sessions(self) -> bool:
-        """Never: a proxy outlasts the failures of nodes, and its programs have no other."""
+        """Always False: a proxy survives the failures of nodes, and its programs have no other proxy to move
+        to."""
         return False
 
     def trouble(self) -> str:
-        """There is none: programs have nowhere else to go, and their sessions outlast an outage."""
+        """Always returns an empty string, meaning no trouble: the proxy's programs have nowhere else to go,
+        and their sessions survive an outage."""
         return ""
 
     def is_cut_off(self, group: GroupId) -> bool:
-        """Never, for the same reason."""
+        """Always False: the proxy's programs have no other endpoint to switch to."""
         return False
 
     def misses_leader(self, group: GroupId) -> bool:
-        """Never, for the same reason."""
+        """Always False: the proxy's programs have no other endpoint to switch to."""
         return False
 
 
 async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:
-    """Serves at a listening socket, which stays open."""
+    """Serves the gRPC API on a listening socket until the proxy is stopped. Leaves the socket open."""
     service, stop = Service(proxy, proxy.gate), trio.Event()
     door = Door(proxy.gate, "the proxy", ClientLimits(CONNECTIONS_MAX))
     port = Port(API, door, service.unary, service.streaming)
-    anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
+    # Import anyio's trio backend now. Later, the import time would count against a node's time to answer.
+    anyio.current_time()
     raise_descriptor_limit()
     gc.freeze()
     with received(signal.SIGTERM, signal.SIGHUP, *([] if is_child else [signal.SIGINT])) as signals:

@@ -1,7 +1,8 @@
 """Finds the fixtures that an async test awaits, from the source text of the test and of its fixtures.
 
 A call cannot tell whether its caller will await the result. So the plugin has to know that in advance. It
-counts only an await that a blocking handle would fail: code that is given a handle may want either kind.
+counts only awaits that would fail on a blocking handle, since code that merely receives a handle may want
+either kind.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ _AWAITING: Final = ("create_task", "ensure_future", "gather", "shield", "start_s
 
 
 def awaited_fixtures(test: Callable[..., Any], scopes: Sequence[Mapping[str, Any]]) -> set[str]:
-    """Returns the fixtures that return ``quorate_client`` or one of its handles to code that awaits it.
-    ``scopes`` has the fixtures' functions by name, the nearest first."""
+    """Returns the names of the fixtures that return ``quorate_client``, or one of its handles, to code that
+    awaits it. ``scopes`` maps names to fixture functions, with the innermost scope first."""
     seen: set[tuple[str, bool]] = set()
     returning: set[str] = set()
 
@@ -42,7 +43,7 @@ def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set
     try:
         source = inspect.getsource(function)
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-    except (OSError, SyntaxError, TypeError):  # It has no source text of its own.
+    except (OSError, SyntaxError, TypeError):  # The function's source is not available.
         return set()
     awaited: list[ast.expr] = []
     assignments: list[tuple[ast.expr, ast.expr]] = []
@@ -73,7 +74,7 @@ def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set
 
 
 def _roots(node: ast.expr) -> Iterator[str]:
-    """The variables behind an expression: ``users`` for ``users.get(key)``."""
+    """Yields the variables that an expression starts from: ``users`` for ``users.get(key)``."""
     match node:
         case ast.Name(name):
             yield name

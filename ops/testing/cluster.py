@@ -31,20 +31,20 @@ if TYPE_CHECKING:
 HOST: Final = "127.0.0.1"
 NODES_MAX: Final = 9
 START_S: Final = 60.0
-"""Timeout for a node to serve, on a busy host."""
+"""Seconds to wait for a node to start serving. The timeout allows for a busy host."""
 STOP_S: Final = 10.0
 """Timeout for a node to stop before it is killed."""
 
 
 class Completion:
-    """The end of something that has already begun: ``await`` it, or call :meth:`wait` in a program without an
-    event loop. You may also leave it and go on at once."""
+    """The completion of an operation that has already begun: ``await`` it, or call :meth:`wait` in a program
+    without an event loop. You may also ignore it and continue at once."""
 
     def __init__(self, wait: Callable[[], object]) -> None:
         self._wait: Final = wait
 
     def wait(self) -> None:
-        """Blocks until it is done. Raises ``StartError`` if a node does not start."""
+        """Blocks until the operation is done. Raises ``StartError`` if a node does not start."""
         self._wait()
 
     def __await__(self) -> Generator[Any, Any, None]:
@@ -57,17 +57,18 @@ class Node:
     def __init__(self, name: str, options: Flags, directory: Path) -> None:
         self.name: Final = name
         self.address: Final = str(options["listen"])
-        """Where clients reach it: ``host:port``."""
+        """The node's address for clients: ``host:port``."""
         self.url: Final = f"quorate://{self.address}"
-        """For a client that begins with this node. It learns the others."""
+        """The URL for a client that first connects to this node. The client then discovers the other
+        nodes."""
         self.peer_address: Final = str(options["peer"])
-        """Where other nodes reach it: ``host:port``."""
+        """The node's address for other nodes: ``host:port``."""
         self.grpc_address: Final = str(options.get("grpc", ""))
-        """Where it serves the gRPC API: ``host:port``; empty without ``grpc=True``."""
+        """The node's address for the gRPC API: ``host:port``; empty without ``grpc=True``."""
         self.data: Final = directory / name
-        """The directory of its data."""
+        """The node's data directory."""
         self.log: Final = directory / f"{name}.log"
-        """The file that it logs to."""
+        """The node's log file."""
         self._options: Final = options
         self._process: NodeProcess | None = None
         self._started: Final[list[NodeProcess]] = []
@@ -77,12 +78,12 @@ class Node:
 
     @property
     def pid(self) -> int | None:
-        """The id of its process; None while it is stopped."""
+        """The id of the node's process; None while the node is stopped."""
         return None if self._process is None else self._process.pid
 
     def wait_ready(self) -> None:
-        """Blocks until the node serves clients. If it does not start, raises ``StartError`` and counts as
-        stopped."""
+        """Blocks until the node serves clients. If it does not start, raises ``StartError``, and the node
+        counts as stopped."""
         process = self._running()
         try:
             process.wait_ready(START_S)
@@ -124,33 +125,36 @@ class Node:
         self._is_frozen = True
 
     def thaw(self) -> None:
-        """Lets a frozen node go on."""
+        """Lets a frozen node continue."""
         self._running().signal(signal.SIGCONT)
         self._is_frozen = False
 
     def cut_off(self) -> None:
-        """Cuts the node off from clients and other nodes until :meth:`reconnect`. It runs on. Its connections
-        stay open, but carry nothing."""
+        """Cuts the node off from clients and other nodes until :meth:`reconnect`. The node keeps running. Its
+        connections stay open, but carry nothing."""
         self._tell("cut")
         self._is_cut_off = True
 
     def reconnect(self) -> None:
-        """Ends :meth:`cut_off`."""
+        """Undoes :meth:`cut_off`."""
         self._tell("reconnect")
         self._is_cut_off = False
 
     def _tell(self, word: str) -> None:
+        """Sends ``cut`` or ``reconnect`` to the node's process, and waits until it is done."""
         if self._is_frozen:
             raise RuntimeError(f"{self.name} is frozen; thaw it first")
         self._running().tell(word)
 
     def _running(self) -> NodeProcess:
+        """Returns the node's process. Raises RuntimeError if the node is stopped."""
         if self._process is None:
             raise RuntimeError(f"{self.name} is not running; start it first")
         return self._process
 
     def take_process(self) -> NodeProcess:
-        """Returns the process to the caller, who ends it. The node counts as stopped.
+        """Detaches the node's process and returns it; the caller must end it. The node then counts as
+        stopped.
 
         :meta private:
         """
@@ -159,7 +163,8 @@ class Node:
         return process
 
     def heal(self) -> StartError | None:
-        """Thaws, reconnects or starts the node, as it needs. Returns :meth:`failure`.
+        """Thaws, reconnects or starts the node, as needed. Returns the error with which the node had failed,
+        or None.
 
         :meta private:
         """
@@ -185,7 +190,7 @@ class Node:
             process.wait_ended(STOP_S)
 
     def failure(self) -> StartError | None:
-        """Why the node ended by itself; None if it runs, or was stopped.
+        """Returns the error if the node exited by itself; None if it runs, or was stopped.
 
         :meta private:
         """
@@ -207,12 +212,13 @@ class Cluster:
         self._options: Final = options
         self._given: Final = directory
         self._owner: Final = os.getpid()
-        """The process that starts and ends the nodes. Its forks may leave the block, too."""
+        """The id of the process that starts and ends the nodes. A forked child may also leave the ``with``
+        block, and must not end them."""
         self._lock: Final = threading.Lock()
         """Held while nodes are started or everything is closed."""
         self._resources: ExitStack | None = None
         self.nodes: Sequence[Node] = ()
-        """Its nodes: n1, n2, …"""
+        """The cluster's nodes: n1, n2, …"""
 
     @property
     def url(self) -> str:
@@ -288,7 +294,7 @@ class Cluster:
         try:
             await anyio.to_thread.run_sync(self.__enter__, abandon_on_cancel=True)
         except BaseException:
-            self._close()  # This also ends the thread that still waits, if this task was cancelled.
+            self._close()  # If this task was cancelled, this also ends the thread that still waits.
             raise
         return self
 
@@ -355,9 +361,9 @@ def kill(*nodes: Node) -> None:
 
 
 def _reserve(resources: ExitStack, port: int = 0) -> str:
-    """The address of ``port``, or of any free one, which no other program gets until ``resources`` are
-    closed. A node can listen there, also after a restart, since both it and this socket allow the address to
-    be shared."""
+    """Reserves ``port``, or any free port, and returns its address. No other program gets the port until
+    ``resources`` are closed. A node can still listen there, also after a restart, since both its socket and
+    this one set ``SO_REUSEADDR``."""
     reserved = resources.enter_context(socket.socket())
     reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:

@@ -1,4 +1,5 @@
-"""A client or handle that is blocking in plain fixtures, and async in the test that they return it to."""
+"""A proxy for a client or handle: blocking inside non-async fixtures, and async in the test that receives it
+from them."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ from quorate.router.client.client import Client
 
 
 def can_await(thread: threading.Thread, plain_fixtures: Collection[str]) -> bool:
-    """Whether the caller runs on the event loop of the test's ``thread``, and outside its plain fixtures."""
+    """Whether the caller runs on the event loop of the test's ``thread``, and outside its non-async
+    fixtures."""
     if threading.current_thread() is thread:
         # pytest-trio runs plain fixtures in tasks that it names after them. It does not promise these names,
         # so `tests/testing/test_either.py` fails if they change.
@@ -34,7 +36,8 @@ def _forwarded(name: str) -> Any:
 
 
 class Either:
-    """Stands for ``blocking``, and for the same object of the async ``client`` wherever ``is_async()``."""
+    """A proxy for the object ``blocking``. Whenever ``is_async()`` is true, it forwards to the corresponding
+    object of the async ``client`` instead."""
 
     def __init__(self, blocking: Any, client: Client, is_async: Callable[[], bool]) -> None:
         self._blocking: Final = blocking
@@ -46,6 +49,7 @@ class Either:
         return self._blocking._path(self._async_client)
 
     def _chosen(self) -> Any:
+        """Returns the object to forward to: the async one if ``is_async()``, otherwise the blocking one."""
         return self._twin if self._is_async() else self._blocking
 
     def _wrapped(self, found: Any) -> Any:
@@ -53,7 +57,8 @@ class Either:
         return Either(found, self._async_client, self._is_async) if is_handle else found
 
     def __getattribute__(self, name: str) -> Any:
-        """Lets ``isinstance`` see the chosen class."""
+        """Reports the current target's class as ``__class__``, so that ``isinstance`` works through the
+        proxy."""
         return type(self._chosen()) if name == "__class__" else object.__getattribute__(self, name)
 
     def __getattr__(self, name: str) -> Any:
@@ -64,7 +69,7 @@ class Either:
             or "timeout" in inspect.signature(found).parameters
         ):
             return self._wrapped(found)
-        # A method that does not wait may open a handle.
+        # A method without a timeout does not block, and may return a handle, so wrap its result.
         return lambda *given, **options: self._wrapped(getattr(self._chosen(), name)(*given, **options))
 
     def __deepcopy__(self, memo: object) -> Either:

@@ -28,7 +28,7 @@ from quorate.ops.testing.requests import Delete, Request, Signal, Start, Wait
 
 
 class Launcher:
-    """The nodes that this process has started."""
+    """Starts, signals and waits for node processes on behalf of one test program."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control: Final = control
@@ -65,7 +65,8 @@ class Launcher:
         if isinstance(request, Start):
             return self._start(request, descriptors[0])
         if isinstance(request, Signal):
-            # A process that has ended keeps its id until this call, so the signal cannot hit another one.
+            # An exited process keeps its pid until it is reaped here, so the signal cannot hit another
+            # process.
             if self._code(request.pid, os.WNOHANG) is None:
                 os.kill(request.pid, request.number)
             return 0
@@ -84,7 +85,7 @@ class Launcher:
         return pid
 
     def _be_node(self, request: Start, descriptor: int) -> None:
-        """Runs the node in this new process, and ends it."""
+        """Runs the node in this forked process, and then exits the process."""
         code = 1
         try:
             self._control.close()
@@ -102,6 +103,7 @@ class Launcher:
         return self._codes[pid]
 
     def _end(self) -> None:
+        """Kills all nodes, waits for them, and deletes the registered directories."""
         for pid in self._codes:
             if self._code(pid, os.WNOHANG) is None:
                 os.kill(pid, signal.SIGKILL)

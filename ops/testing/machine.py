@@ -55,7 +55,7 @@ _SLOT: Final = SlotId(0)
 _EPOCH: Final = 1
 _TIMEOUT_MS: Final = 10_000
 _FIRES: Final = 100
-"""Timers that one entry fires, as in a cluster."""
+"""The maximum number of timers that one log entry fires, as in a cluster."""
 
 
 class _Rows:
@@ -99,12 +99,12 @@ class Caller:
         self.id: Final = machine._next_id()
         registered = machine._apply([encode_register(Register(self.id, 1, _TIMEOUT_MS))])
         self.session: Final = int(registered.revision)
-        """Its number, as ``self.session`` in the machine."""
+        """The session's number, which the state machine sees as ``self.session``."""
         self._sequence = 0
 
     def call(self, command: str, *arguments: Value) -> Any:
         """Runs a command, and returns its result. Raises ``CommandRefused``, and ``QuorateError`` if the
-        command raised another error, which is the ``__cause__``. Then nothing has changed."""
+        command raised another error, which is the ``__cause__``. After an error, the state is unchanged."""
         kind = self._machine.kind
         args: list[Any] = [machine_name(kind), kind.VERSION, command]
         body = encode_arguments(arguments)
@@ -114,8 +114,8 @@ class Caller:
         return read_value(answer.result)
 
     def end(self) -> None:
-        """Ends its session, as if the client had died. The machine's ``session_ended`` is called if it holds
-        something. Raises ``QuorateError`` if that fails."""
+        """Ends this client's session, as if the client had died. The machine's ``session_ended`` is called if
+        the session holds something. Raises ``QuorateError`` if that call fails."""
         self._machine._apply([encode_expire(Expire(self.id, self.session))])
         self._machine.advance(0)
 
@@ -151,7 +151,7 @@ class TestedMachine:
         self._watchdog: Final = make_test_watchdog()
         self.kind = kind
         self.events: Final[list[tuple[Key, Value]]] = []
-        """Key and value of each event that it has sent."""
+        """The key and value of each event that the state machine has sent."""
         self._ids = 0
         self._now_ms = 0
         self._rows: Final = _Rows()
@@ -170,7 +170,8 @@ class TestedMachine:
 
     @property
     def kind(self) -> type[StateMachine]:
-        """The class that calls name. Set the next version, and the next command upgrades the machine."""
+        """The state machine class that calls use. Set it to the next version's class, and the next command
+        upgrades the machine."""
         return self._kind
 
     @kind.setter
@@ -279,8 +280,8 @@ class TestedMachine:
 
     @contextmanager
     def _calling(self) -> Iterator[None]:
-        """Limits the CPU time of the calls in this block. Chains an error to the one that the state machine
-        raised, so that the test shows both."""
+        """Limits the CPU time of the calls in this block. Chains a ``QuorateError`` to the original exception
+        of the state machine, so that the test shows both."""
         causes: list[Exception] = []
         catching, watching = caught.set(causes), WATCHDOG.set(self._watchdog)
         try:
@@ -310,7 +311,7 @@ def machine(kind: type[StateMachine], *, unix_ms: int | None = None) -> TestedMa
 
     Each call runs once, through the same code as on a leader, and with the same limits of rows and CPU time.
 
-    ``unix_ms`` is the Unix time at which the state machine starts; by default the present one.
+    ``unix_ms`` is the Unix time at which the state machine starts; by default the current time.
     """
     return TestedMachine(kind, unix_ms=unix_ms)
 

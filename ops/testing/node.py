@@ -33,7 +33,7 @@ from quorate.shards.runtime.process.config import SALT_VARIABLE, NodeConfig, Nod
 
 
 class SeverablePlatform:
-    """This host, with a network that the node can be cut off from."""
+    """The host's real platform, except for a network that the test can cut the node off from."""
 
     def __init__(self) -> None:
         system = SystemPlatform()
@@ -72,7 +72,7 @@ def run(order: Start, channel: socket.socket) -> int:
 async def _serve(config: NodeConfig, channel: socket.socket) -> None:
     platform = SeverablePlatform()
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(channel))
-    sending = trio.Lock()  # The test may read `ready` and ask for more before that send has returned.
+    sending = trio.Lock()  # The test may read `ready` and send a command before that send has returned.
     with stop_signal(signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_obey, stream, sending, platform.network, nursery.cancel_scope)
@@ -86,7 +86,8 @@ async def _serve(config: NodeConfig, channel: socket.socket) -> None:
 async def _obey(
     stream: trio.SocketStream, sending: trio.Lock, network: SeverableNetwork, scope: trio.CancelScope
 ) -> None:
-    """Carries out what the test asks for. The test sends the next word only after the answer to the last."""
+    """Executes the test's ``cut`` and ``reconnect`` commands. The test sends the next command only after the
+    previous one is answered."""
     while word := await stream.receive_some():
         if word == b"cut\n":
             network.cut()

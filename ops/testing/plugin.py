@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _NAME_LENGTH: Final = 64
 _RUNS: Final = pytest.StashKey[dict[str, int]]()
-"""How often each test has got a namespace."""
+"""For each test id: how many namespaces the test has been given so far."""
 _CLIENT: Final = pytest.StashKey[object]()
 """The value of a test's ``quorate_client``."""
 _PLAIN: Final = pytest.StashKey[set[str]]()
@@ -49,15 +49,15 @@ def quorate_cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def quorate_namespace(request: pytest.FixtureRequest) -> str:
-    """A namespace of the test's own."""
+    """A unique namespace for the test."""
     from quorate.shards.runtime.process.config import SALT_VARIABLE
 
     test = request.node
     name = re.sub(r"[^\w.-]+", "-", test.name, flags=re.ASCII)[:_NAME_LENGTH]
     if not os.environ.get(SALT_VARIABLE, "").strip():
         return f"{name}-{secrets.token_hex(4)}"
-    # The namespace affects which slots the names get, too. A test that runs a second time still needs a new
-    # one.
+    # With a fixed salt the namespace must be deterministic, since it also affects which slots the names get.
+    # A test that runs a second time still needs a new namespace.
     so_far = request.config.stash.setdefault(_RUNS, {})
     runs = so_far[test.nodeid] = so_far.get(test.nodeid, 0) + 1
     return f"{name}-{hashlib.sha256(f'{runs} {test.nodeid}'.encode()).hexdigest()[:8]}"
@@ -80,8 +80,9 @@ def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> 
 
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # Before other plugins wrap the async fixtures.
 def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, None]:
-    """Gives a plain fixture the blocking client, also in an async test. It cannot await the calls of the
-    async one, so they would do nothing. pytest has only one value of ``quorate_client`` for each test."""
+    """Gives a non-async fixture the blocking client, even in an async test. Such a fixture cannot await the
+    async client's calls, so they would do nothing. This needs a hook, because pytest has only one value of
+    ``quorate_client`` for each test."""
     functions = fixturedef.func, inspect.unwrap(fixturedef.func)
     if not any(inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one) for one in functions):
         find = request.getfixturevalue
@@ -92,12 +93,12 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
             is_ours = argname == "quorate_client" and value is request.node.stash.get(_CLIENT, _CLIENT)
             return find(_plain_client_fixture(request, fixturedef)) if is_ours else value
 
-        request.getfixturevalue = find_for_plain  # This request belongs to the one fixture.
+        request.getfixturevalue = find_for_plain  # Only this fixture uses this request.
     yield
 
 
 def _plain_client_fixture(request: pytest.FixtureRequest, fixturedef: Any) -> str:
-    """The fixture with the client for a plain fixture."""
+    """Returns the name of the fixture that provides the client for a non-async fixture."""
     from quorate.ops.testing.awaited import awaited_fixtures
     from quorate.router.client.client import Client
 
@@ -121,15 +122,17 @@ def _test_function(item: pytest.Item) -> Any:
 
 
 def _client_fixture(item: pytest.Item) -> str:
-    """The fixture with a client for the event loop that runs ``item``."""
+    """Returns the name of the fixture that provides a client for the event loop that runs ``item``."""
     if not inspect.iscoroutinefunction(_test_function(item)):
         return "_quorate_blocking_client"
-    if isinstance(getattr(item, "instance", None), TestCase):  # Only its plain fixtures can ask for one.
+    # In a TestCase, only non-async fixtures can ask for a client.
+    if isinstance(getattr(item, "instance", None), TestCase):
         return "_quorate_blocking_client"
     marker = item.get_closest_marker("asyncio")
     if marker is None:
         return "_quorate_async_client"
-    # Only now, because any other version of pytest-asyncio must not disturb those who do not use this.
+    # Import only now, so that an incompatible pytest-asyncio cannot break test suites that do not use this
+    # fixture.
     from quorate.ops.testing import asyncio_fixtures
 
     plugins = item.config.pluginmanager
@@ -141,7 +144,8 @@ def _client_fixture(item: pytest.Item) -> str:
 
 @pytest.fixture
 async def _quorate_async_client(quorate_cluster: Cluster, quorate_namespace: str) -> AsyncIterator[Client]:
-    """For pytest-trio and anyio's plugin, which run set-up and tear-down in one task."""
+    """The async client for pytest-trio and anyio's plugin, which run a fixture's set-up and tear-down in one
+    task."""
     async with quorate_cluster.client(namespace=quorate_namespace) as client:
         yield client
 
@@ -154,7 +158,8 @@ def _quorate_blocking_client(quorate_cluster: Cluster, quorate_namespace: str) -
 
 @pytest.fixture
 def _quorate_test_client(request: pytest.FixtureRequest) -> object:
-    """pytest-trio opens the async client only for fixtures that have it as an argument."""
+    """The test's own ``quorate_client``, as a separate fixture. It is needed because pytest-trio opens the
+    async client only for fixtures that have it as an argument."""
     return request.node.stash[_CLIENT]
 
 
@@ -175,7 +180,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     arguments = getattr(item, "funcargs", {})
     used, request = arguments.get("quorate_cluster"), arguments.get("request")
     if request is not None and "quorate_cluster" in {*request.fixturenames} - {*request.node.fixturenames}:
-        used = request.getfixturevalue("quorate_cluster")  # The test has asked for it in the same way.
+        used = request.getfixturevalue("quorate_cluster")  # The test requested it dynamically, too.
     if used is not None:
         try:
             used.heal().wait()

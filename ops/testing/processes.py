@@ -25,11 +25,11 @@ from quorate.shards.runtime.process.config import SALT_VARIABLE, StartError
 from quorate.shards.storage.store.forks import close_in_children, keep_in_children
 
 _LOG_LINES: Final = 20
-"""Lines of a node's log in an error."""
+"""The number of lines from the end of a node's log that an error message includes."""
 
 
 class Launcher:
-    """The process that starts this program's nodes, see :mod:`quorate.ops.testing.launcher`."""
+    """A handle of the process that starts this program's nodes, see :mod:`quorate.ops.testing.launcher`."""
 
     def __init__(self) -> None:
         require_rocksdb()
@@ -45,7 +45,7 @@ class Launcher:
                 process_group=0,  # Ctrl-C at the terminal is for the tests.
             )
         self._number = 0
-        """Of the last request."""
+        """The sequence number of the last request."""
         close_in_children(self._control.close)
 
     @property
@@ -68,7 +68,7 @@ class Launcher:
                         if int(number) == self._number:  # Ctrl-C may have left answers to earlier requests.
                             return int(value)
             except ConnectionError:
-                pass  # It has ended; say why.
+                pass  # The launcher has exited; report why below.
         self._process.wait()
         self._errors.seek(0)
         said = self._errors.read().decode(errors="replace").strip()
@@ -87,8 +87,8 @@ _launcher_lock: Final = threading.Lock()
 
 
 def launcher() -> Launcher:
-    """This program's launcher. It is started for the first cluster, stays for the next one, and ends with the
-    program, however that ends."""
+    """Returns this program's launcher process, starting it if needed. It is reused for later clusters, and
+    exits with the program, however that ends."""
     global _launcher  # noqa: PLW0603
     with _launcher_lock:
         if _launcher is None or _launcher.has_ended:
@@ -99,16 +99,16 @@ def launcher() -> Launcher:
 
 
 def _forget_launcher() -> None:
-    """A forked child starts a launcher of its own when it needs one."""
+    """Drops the inherited launcher in a forked child, which then starts its own when it needs one."""
     global _launcher  # noqa: PLW0603
     _launcher = None
 
 
 class NodeProcess:
-    """One start of a node. Threads may share it."""
+    """One process of a node, from its start to its exit. Threads may share it."""
 
     def __init__(self, options: Flags, log: Path) -> None:
-        """The process appends what it prints to ``log``."""
+        """Starts the node's process, which appends its output to ``log``."""
         self._launcher: Final = launcher()
         self._name: Final = options["name"]
         self._log: Final = log
@@ -120,14 +120,14 @@ class NodeProcess:
             self.pid: Final = self._launcher.ask(start, theirs)
         self._changed: Final = threading.Condition()
         self._is_read = False
-        """Whether a thread reads the channel. The others wait for what it finds."""
+        """Whether a thread is currently reading the channel. Other threads wait for its results."""
         self._received = b""
         self._answers = 0
-        """Answers to "cut" and "reconnect" so far."""
+        """The number of "cut" and "reconnect" commands that the node has answered."""
         self._reason = ""
         """Why the node could not start or had to stop, if it said so."""
         self._is_ready = False
-        """Whether the node has served."""
+        """Whether the node has reported that it serves."""
         self._has_ended = False
 
     def signal(self, number: int) -> None:
@@ -151,7 +151,8 @@ class NodeProcess:
         return self._launcher.ask(Wait(self.pid))
 
     def tell(self, word: str) -> None:
-        """Tells the node ``cut`` or ``reconnect``, and waits until it has done that. One thread at a time."""
+        """Sends the command ``cut`` or ``reconnect`` to the node, and waits until it has been carried out.
+        Only one thread may call this at a time."""
         answers = self._answers
         if not self.has_ended():
             self._channel.sendall(f"{word}\n".encode())
@@ -184,17 +185,20 @@ class NodeProcess:
             return True
 
     def _read(self, seconds: float | None) -> bytes | None:
-        """The node's next bytes; empty at its end, None if there is nothing within ``seconds``."""
+        """Returns the next bytes from the node: empty if it has closed the channel, None if nothing arrives
+        within ``seconds``."""
         poll = select.poll()
         poll.register(self._channel, select.POLLIN)
         if not poll.poll(None if seconds is None else seconds * 1000):
             return None
         try:
             return self._channel.recv(4096)
-        except ConnectionResetError:  # It ended with an unread word.
+        except ConnectionResetError:  # The node exited before it read our last message.
             return b""
 
     def _take(self, data: bytes) -> None:
+        """Parses bytes from the node into ``ready``, ``failed`` and command answers. Empty bytes mean that
+        the node has exited."""
         if not data:
             self._has_ended = True
             self._channel.close()

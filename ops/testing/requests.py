@@ -1,4 +1,5 @@
-"""Requests from a test program to the process that starts nodes. Importing this loads nothing of a node."""
+"""Requests from a test program to the process that starts nodes. Importing this module loads none of the
+node's code."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ class Start(msgspec.Struct, frozen=True, tag=True):
     log: str
     """File for everything that the node prints."""
     folders: list[str] = []
-    """Where the test program finds modules. The node looks there, too."""
+    """The test program's ``sys.path``. The node adds it to its own."""
     salt: str = ""
     """The test program's ``QUORATE_SALT``, which may have changed since the launcher started."""
 
@@ -30,8 +31,8 @@ class Signal(msgspec.Struct, frozen=True, tag=True):
 
 
 class Wait(msgspec.Struct, frozen=True, tag=True):
-    """Wait until a node that is ending has ended. The answer is its exit code, or the negative number of the
-    signal that killed it."""
+    """Wait for an exiting node. The answer is its exit code, or the negative number of the signal that killed
+    it."""
 
     pid: int
 

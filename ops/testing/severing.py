@@ -1,4 +1,4 @@
-"""A network that a node can be cut off from while its process runs on."""
+"""A network that a node can be cut off from while its process keeps running."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from quorate.router.links.poller import SystemPoller
 
 
 class SeverableNetwork:
-    """The operating system's network, until :meth:`cut`.
+    """The operating system's network, which :meth:`cut` can disconnect.
 
-    Then no byte arrives or leaves. Connections stay open and silent, as if every packet were lost, and
-    dialling gets no answer. After :meth:`reconnect` the bytes that were sent meanwhile arrive, as TCP would
-    have sent them again.
+    During a cut, no byte arrives or leaves. Connections stay open and silent, as if every packet were lost,
+    and dialling gets no answer. After :meth:`reconnect` the bytes that were sent meanwhile arrive, as TCP
+    would have sent them again.
     """
 
     def __init__(self) -> None:
         self._reconnected: trio.Event | None = None
-        """Set at the end of the cut. None while there is none."""
+        """The event that is set when the current cut ends; None while the network is not cut."""
         self._pollers: Final[list[_PausablePoller]] = []
 
     def cut(self) -> None:
@@ -82,7 +82,7 @@ class SeverableNetwork:
 
 
 class _Listener(trio.abc.Listener[Any]):
-    """Hands over no connection during a cut."""
+    """A listener that holds back accepted connections while the network is cut."""
 
     def __init__(self, listener: trio.abc.Listener[Any], network: SeverableNetwork) -> None:
         self._listener: Final = listener
@@ -98,14 +98,14 @@ class _Listener(trio.abc.Listener[Any]):
 
 
 class _PausablePoller(SystemPoller):
-    """Reports no socket while it is paused. Otherwise sockets with unread data would wake the node without
-    end. It still takes calls from other threads."""
+    """A poller that reports no sockets while it is paused, since sockets with unread data would otherwise
+    wake the node endlessly. It still handles wake-ups from other threads."""
 
     __slots__ = ("_paused",)
 
     def __init__(self) -> None:
         self._paused: dict[int, Callable[[], None]] | None = None
-        """The callbacks of all sockets while paused."""
+        """While paused: the callback of each socket, by file descriptor. None when not paused."""
         super().__init__()
 
     def watch(self, fd: int, arrived: Callable[[], None], /, events: int = EVENT_READ) -> None:

@@ -1,7 +1,7 @@
 """Answers an export's queries from a backup, with the same state machines as a node.
 
-Those need rows by key, and a backup is a stream that may exceed memory. So its rows go into a temporary
-SQLite database first, whose file has no name and vanishes with the process.
+The state machines read rows by key, and a backup is a stream that may exceed memory. So its rows go into a
+temporary SQLite database first, whose file has no name and vanishes with the process.
 """
 
 from __future__ import annotations
@@ -74,7 +74,8 @@ class BackupSource:
             raise Failure("this release cannot read the backup: use the release that saved it")
         self._salt: Final = system.state.shard_map.salt
         self._owners: Final[dict[int, tuple[int, GroupId]]] = {}
-        """Each slot's epoch and group. A slot that was moving may be in two groups; the later one counts."""
+        """Each slot's epoch and group. A slot that was moving may be in two groups; the one with the higher
+        epoch counts."""
         self._committed: Final[set[bytes]] = set()
         for group in self._groups:
             with closing(self._stored(group)) as applier:
@@ -144,7 +145,8 @@ class BackupSource:
 
     def _open(self, group: GroupId) -> Applier:
         applier = self._stored(group)
-        keep_only(applier, applier.slots.owned(), lambda: None)  # Thaws moving slots, in memory.
+        # Unfreeze slots that were moving, in memory only.
+        keep_only(applier, applier.slots.owned(), lambda: None)
         settle(applier, self._committed)
         return applier
 
@@ -167,7 +169,7 @@ def _fill(database: sqlite3.Connection, reading: Reading) -> set[GroupId]:
     groups: set[GroupId] = set()
     with Progress("parts of the backup read", guesses=False) as progress:
         for saved, rows in reading.steps():
-            if not rows:  # The group begins, perhaps for the second time.
+            if not rows:  # An empty batch starts a group, which a backup may contain twice.
                 groups.add(saved.group)
                 database.execute("DELETE FROM state WHERE grp = ?", (saved.group,))
             database.executemany("REPLACE INTO state VALUES (?, ?, ?)", [(saved.group, *row) for row in rows])

@@ -46,21 +46,23 @@ _decode: Final = json.JSONDecoder(object_pairs_hook=_unique).decode
 
 
 class CheckedFile:
-    """An export, as commands. ``spool`` is an empty temporary file."""
+    """A validated export file, converted to commands. These are stored in ``spool``, an empty temporary
+    file."""
 
     def __init__(self, spool: IO[bytes]) -> None:
         self.plans: Final[dict[str, Plan]] = {}
         self.operations: Final[dict[str, set[int]]] = {}
-        """By name, the operations of the primitive's entries."""
+        """For each primitive's name: the operation codes that its entries use."""
         self.digest: Final = hashlib.sha256()
-        """Identifies the file, whatever its encoding and line endings."""
+        """A hash that identifies the file, whatever its encoding and line endings."""
         self._spool: Final = spool
         self._offsets: Final[dict[str, int]] = {}
         self._number = 0
-        """The line that is being read."""
+        """The number of the line that is being read."""
 
     def read(self, stream: IO[bytes], name: str) -> None:
-        """Checks and keeps the export. Raises Failure, with the number of the wrong line."""
+        """Validates the export and stores its commands. Raises Failure with the number of the invalid
+        line."""
         try:
             with Progress("lines checked", guesses=False) as progress:
                 self._read(self._lines(stream, progress))
@@ -106,7 +108,8 @@ class CheckedFile:
                 try:
                     decoded = _decode(text)
                 except json.JSONDecodeError as error:
-                    # After a line that was cut off, the file ends or another object begins.
+                    # A truncated line is followed by the end of the file or by another object. Anything else
+                    # suggests pretty-printed JSON.
                     if error.pos == len(text) and not next(filter(str.strip, lines), "{").startswith("{"):
                         raise ValueError(_PRETTY) from None
                     raise
@@ -165,7 +168,8 @@ class CheckedFile:
 
 
 def _split(stream: IO[bytes]) -> Iterator[str]:
-    """Decodes lines in any encoding of JSON. Wrong bytes become lone surrogates, which fail in their line."""
+    """Yields the stream's lines, in any encoding that JSON allows. Invalid bytes become lone surrogates, so
+    the error is raised for the line that contains them."""
     data = stream.read(1 << 16)
     encoding = json.detect_encoding(data)
     errors = "surrogateescape" if encoding.startswith("utf-8") else "surrogatepass"
