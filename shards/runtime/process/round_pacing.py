@@ -1,12 +1,12 @@
-"""Lets the calls of many clients gather, while the node has to wait for a CPU.
+"""Batches the calls of many clients, by pausing between the engine's rounds while CPUs are scarce.
 
-A round costs about as much as three writes before it has handled any: the thread wakes with cold caches, and
+A round has a fixed cost of about three writes: the thread wakes with cold caches, and
 sends a packet to each peer, which wakes there too. One client fills a round by itself, since its calls share
 packets. Hundreds of clients send one call each, and a node that reacts at once spends most of its time on
 rounds of two or three calls.
 
 A pause after each round makes rounds fewer and larger. But a write passes through four rounds, so pauses only
-add latency on a host with an idle CPU. They pay when CPUs are scarce: calls wait there anyway,
+add latency on a host with an idle CPU. They pay off when CPUs are scarce: calls wait there anyway,
 and what the node saves shortens that wait.
 
 Only the ``GuestLoop`` of ``shards/node/loops.py`` pauses.
@@ -18,20 +18,24 @@ from collections.abc import Callable
 from typing import Final
 
 REVIEW_S: Final = 0.05
-"""How often the interval is chosen anew."""
+"""How often the interval between rounds is recomputed."""
 SENDERS_MIN: Final = 32
-"""Fewer sockets than this, between two reviews, cannot fill larger rounds."""
+"""The node pauses between rounds only if at least this many sockets had input since the interval was last
+computed. Fewer clients cannot fill larger rounds."""
 INTERVAL_FOR_SENDER_S: Final = 0.000_03
-"""Each client waits for its answer before it calls again, so a long interval would limit a few of them."""
+"""The interval between rounds grows by this much for each active client. Each client waits for its answer
+before it calls again, so a long interval would throttle a small number of clients."""
 INTERVAL_MAX_S: Final = 0.004
 QUEUED_SHARE_MIN: Final = 0.1
-"""CPUs are scarce if the thread waits for one during this share of the time."""
+"""CPUs count as scarce if the thread spends at least this share of the time waiting for a CPU."""
 SCARCE_S: Final = 0.5
-"""They count as scarce for this long after that. The pauses often end the shortage, but not its cause."""
+"""CPUs still count as scarce for this long after a shortage was last measured, because the pauses often end
+the shortage but not its cause."""
 
 
 def queued_s() -> float:
-    """How long this thread has waited for a CPU in all. Only Linux tells; elsewhere it is 0."""
+    """Returns the total time that this thread has waited for a CPU. Only Linux reports it; elsewhere the
+    result is 0."""
     try:
         with open("/proc/thread-self/schedstat", "rb", buffering=0) as file:
             return int(file.read().split()[1]) / 1e9
@@ -63,7 +67,7 @@ class RoundPacer:
         self._queued_s = queued()
 
     def interval_s(self, now: float) -> float:
-        """The least time from the start of one round to that of the next. Mostly 0."""
+        """Returns the minimum time from the start of one round to the start of the next. It is usually 0."""
         if now - self._reviewed_at >= REVIEW_S:
             self._reviewed_at, senders = now, self._count_senders()
             gathers = senders >= SENDERS_MIN and self._are_cpus_scarce(now)

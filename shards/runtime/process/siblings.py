@@ -1,5 +1,5 @@
-"""The additional processes of a host (``serve --processes``). The first one knows them by their
-directories."""
+"""Checks the data directories of a host's additional nodes (``serve --processes``). The host's first node
+knows the others by these directories."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ def _is_admitted(directory: Path) -> bool:
 
 
 def foreign_store(directory: Path) -> str:
-    """The remedy for a directory that belongs to another cluster than the first node's; empty if it does
-    not. Its disk may have been missing during a recovery."""
+    """Returns a message with a remedy if an additional node's directory belongs to a different cluster than
+    the host's first node; otherwise an empty string. This happens if the directory's disk was missing during
+    a recovery."""
     own = _cluster_of(directory.parent)
     its = _cluster_of(directory) if own and _is_admitted(directory) else b""
     if not its or its == own:
@@ -36,7 +37,8 @@ def foreign_store(directory: Path) -> str:
 
 
 def foreign_stores(data: Path, names: Iterable[str]) -> str:
-    """The same for all of these nodes. ``data``: the directory of the first node."""
+    """Returns one message about all the nodes in ``names`` whose directories belong to a different cluster;
+    empty if there are none. ``data`` is the directory of the host's first node."""
     return "; ".join(filter(None, [foreign_store(data / suffix_of(name)) for name in sorted(names)]))
 
 
@@ -54,16 +56,17 @@ def _cluster_of(directory: Path) -> bytes:
 
 
 def record_recovered_cluster(data: Path, cluster_id: bytes) -> None:
-    """Records the new cluster of an initial member, which has no admission that names it. Raises
-    ``OSError``."""
+    """Stores the id of the recovered cluster in an initial member's directory. Unlike a node that joined
+    later, an initial member has no admission record with that id. Raises ``OSError``."""
     founding = read_small_file(data / "founding") or {}
     write_small_file(data / "founding", {**founding, "cluster": cluster_id.hex()})
 
 
 def missing_directory(first: str, data: Path, started: Container[str], away: Iterable[str]) -> str:
-    """Names the directory that a host lacks to run all its voters, with the remedy; empty if nothing.
-    ``first`` and ``data`` are those of its first node. ``started``: the additional nodes that it runs.
-    ``away``: the voters that are not connected."""
+    """Returns a message with a remedy if this host cannot run one of its voting nodes because that node's
+    directory is missing; otherwise an empty string. ``first`` and ``data`` are the name and directory of the
+    host's first node. ``started`` names the additional nodes that the host runs, and ``away`` the voters that
+    are not connected."""
     for name in sorted(away):
         if host_of_node(name) == first and not (name in started and is_member(data / suffix_of(name))):
             return (

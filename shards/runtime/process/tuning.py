@@ -1,4 +1,4 @@
-"""Settings of a process that does nothing but serve."""
+"""Interpreter and OS settings for a process that runs nothing but a node."""
 
 from __future__ import annotations
 
@@ -10,16 +10,17 @@ from contextlib import contextmanager
 from typing import Final
 
 GC_THRESHOLDS: Final = (50_000, 50, 50)
-"""They make collections rare. A process with them also needs ``collect_garbage``."""
+"""Thresholds that make garbage collections rare. A process that sets them must also run
+``collect_garbage``."""
 SWITCH_INTERVAL_S: Final = 0.0005
-"""How long the sync thread may wait for the interpreter. The default of 5 ms would show in the slowest
-writes."""
+"""The interpreter's thread switch interval, which bounds how long the thread that syncs to disk waits for the
+GIL. The default of 5 ms would show in the tail latency of writes."""
 _OPEN_MAX: Final = 10_240
 """macOS reports no hard limit on open files, but may refuse a soft limit above this."""
 
 
 def raise_descriptor_limit() -> None:
-    """Raises the soft limit on open files to the hard one."""
+    """Raises the soft limit on open files to the hard limit."""
     limit, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit != hard:
         wanted = max(limit, _OPEN_MAX) if hard == resource.RLIM_INFINITY else hard

@@ -18,8 +18,8 @@ _PAGE_BYTES: Final = resource.getpagesize()
 
 
 class ProcessUsage:
-    """Measures the process. Create it before the groups are loaded: the memory in use at that time is not
-    counted as theirs."""
+    """Measures the memory and CPU use of this process. Create it before the Raft groups are loaded, because
+    only memory that is allocated later is attributed to them."""
 
     __slots__ = ("_cpu_s", "_first_bytes", "_percent", "_since_s")
 
@@ -34,7 +34,7 @@ class ProcessUsage:
         return time.process_time_ns() // 1_000_000
 
     def queued_ms(self) -> int:
-        """How long the calling thread has waited for a CPU in all; 0 if the system does not tell."""
+        """The total time that the calling thread has waited for a CPU; 0 if the system does not report it."""
         return int(queued_s() * 1000)
 
     def describe(self, groups: int) -> ResourceUse:

@@ -1,4 +1,4 @@
-"""A cluster whose data is in PostgreSQL. Only ``serve --database`` and its relatives load this package.
+"""A cluster whose data is in PostgreSQL. Only ``serve --database`` and related commands load this package.
 
 One process is *active*: an ordinary node, and the only voter of every group. Its RocksDB is a cache. Instead
 of syncing a disk, it appends its batches to a *journal* in the database. *Standbys* replay the journal into
@@ -6,8 +6,8 @@ their own caches, and one takes over when the journal falls silent. All share on
 
 The safety rules:
 
-1. Record *n* enters only behind record *n - 1* of the expected writer. A takeover is an append by a new
-   writer. Clocks decide only when to try. (``schema.sql``)
+1. Record *n* is appended only directly after record *n - 1* of the expected writer. A takeover is an append
+   by a new writer. Clocks decide only when to try. (``schema.sql``)
 2. Linearizable reads and keepalives wait for an append that began after they arrived. Otherwise a deposed
    node would answer them. They need not wait for earlier writes. (``EngineSettings.shares_store``)
 3. After any error, timeout or warning about a replica, the writer reads the newest record, sends again what
@@ -17,13 +17,13 @@ The safety rules:
    If they do not reach back far enough, it gives up. Of several servers on one timeline, it continues on only
    one. (``writer.py``)
 5. No process takes over a journal that may lack acknowledged records. (``objection`` in ``journal.py``)
-6. A node that is cut off from the database stops, so that its clients look for another. A deposed one
+6. A node that is cut off from the database stops, so that its clients look for another node. A deposed node
    discards its cache. (``roles.py``)
 7. Appends delete only records before the last two whole copies of the store. (``schema.sql``)
 
-Without input or output, so that the simulator runs them:
+These modules do no I/O, so that the simulator can run them:
 
-- ``roles.py``: the life of a process, with an example of a takeover. Start reading here.
+- ``roles.py``: the life cycle of a process, with an example of a takeover. Start reading here.
 - ``journal.py``: what a process needs from the database
 - ``steps.py``: the contents of records
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps
@@ -32,11 +32,11 @@ Without input or output, so that the simulator runs them:
 - ``reports.py``, ``precedence.py``: which process is active, and which standby should succeed it
 - ``growth.py``: the bound of the journal's size
 
-With input and output:
+These modules do I/O:
 
 - ``postgres.py``, ``tables.sql``, ``schema.sql``: the journal in PostgreSQL
 - ``migration.py``, ``migration.sql``: from format 1 to format 2
-- ``connection.py``, ``primary.py``, ``url.py``: the way to the server. Only these import psycopg.
-- ``cache.py``, ``full_disk.py``: the directory of the cache, and what follows if its disk is full
+- ``connection.py``, ``primary.py``, ``url.py``: the connection to the server. Only these import psycopg.
+- ``cache.py``, ``full_disk.py``: the directory of the cache, and what happens if its disk is full
 - ``replacing.py``: ``snapshot restore`` and ``recover``
 """

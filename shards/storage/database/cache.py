@@ -40,11 +40,12 @@ _CRC_BYTES: Final = 4
 
 
 class CacheDirectory:
-    """An open, locked directory for a cache."""
+    """An open, locked directory for the local RocksDB cache of a process that keeps its data in
+    PostgreSQL."""
 
     def __init__(self, path: Path | None, settings: StoreSettings) -> None:
-        """``path``: None for a temporary directory. Raises :class:`DirectoryRefused` for a directory that has
-        anything but a cache, and :class:`StoreFailed`."""
+        """Opens and locks ``path``, or a temporary directory if it is None. Raises :class:`DirectoryRefused`
+        if the directory contains anything but a cache, and :class:`StoreFailed`."""
         self._is_temporary: Final = path is None
         self.path: Final = _temporary() if path is None else path
         self._settings: Final = replace(settings, is_cache=True)
@@ -58,7 +59,8 @@ class CacheDirectory:
 
     @property
     def seen(self) -> Record | None:
-        """The newest record that the last process here saw; None if that is not known."""
+        """The newest journal record that the previous process in this directory saw; None if that is not
+        known."""
         data = self._mark.read(0, _CRC_BYTES + _SEEN.size)
         content = data[_CRC_BYTES:]
         if len(content) < _SEEN.size or crc32c(content).to_bytes(_CRC_BYTES, "big") != data[:_CRC_BYTES]:
@@ -67,8 +69,9 @@ class CacheDirectory:
         return Record(seq, writer, cluster, 0, 0)
 
     def note_seen(self, seen: Record) -> None:
-        """Keeps a record's name for the next start, without a sync. Raises :class:`StoreFailed`, also if the
-        directory is gone: an idle standby would otherwise notice that only when it takes over."""
+        """Saves the identity of the newest journal record that this process has seen, for the next start.
+        Does not sync. Raises :class:`StoreFailed` if the write fails or the directory was deleted; an idle
+        standby would otherwise notice the deletion only when it takes over."""
         if not is_cache(self.path) or (self._opened is not None and not (self.path / "rows").is_dir()):
             raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
         content = _SEEN.pack(seen.seq, seen.writer, seen.cluster)
@@ -90,7 +93,7 @@ class CacheDirectory:
         return store
 
     def close(self) -> None:
-        """Discards the store, and a temporary directory."""
+        """Deletes the store, and also the directory if it is temporary."""
         self._discard()
         self._mark.close()
         os.close(self._pin)
@@ -102,14 +105,16 @@ class CacheDirectory:
         if self._opened is not None:
             (directory, store), self._opened = self._opened, None
             store.space.gives_up = True
-            with suppress(StoreFailed, StoreDamaged):  # The journal has everything.
+            # Errors do not matter, because the journal in PostgreSQL has all the data.
+            with suppress(StoreFailed, StoreDamaged):
                 store.close()
             directory.close()
         shutil.rmtree(self.path / "rows", ignore_errors=True)
 
 
 def _check_is_cache(path: Path) -> None:
-    """Hidden files and ``lost+found``, as on a new volume, are allowed."""
+    """Raises :class:`DirectoryRefused` unless ``path`` is missing, empty or a cache directory. Hidden files
+    and ``lost+found``, as on a new volume, are allowed."""
     try:
         names = sorted(os.listdir(path)) if path.is_dir() else []
     except OSError as error:
@@ -126,10 +131,12 @@ def _check_is_cache(path: Path) -> None:
 
 
 def _temporary() -> Path:
-    """Creates a temporary directory, and deletes those of this user's processes that were killed."""
+    """Creates a temporary cache directory. Also deletes the cache directories that this user's killed
+    processes have left behind."""
     try:
         for left in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
-            with suppress(OSError, DirectoryRefused):  # It is in use, or another process deletes it.
+            # Skip a directory that is in use, or that another process is deleting.
+            with suppress(OSError, DirectoryRefused):
                 if not left.is_symlink() and left.stat().st_uid == os.geteuid() and is_cache(left):
                     lock = lock_directory(left)
                     shutil.rmtree(left, ignore_errors=True)

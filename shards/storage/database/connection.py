@@ -34,7 +34,7 @@ SILENT_S: Final = 0.5
 _WATCH_S: Final = 0.1
 _BINARY: Final = pq.Format.BINARY
 _MISSING: Final = ("3F000", "42883", "42P01")
-"""The codes of a missing schema, function and table."""
+"""PostgreSQL's error codes (SQLSTATE) for a missing schema, function and table."""
 _READ_ONLY: Final = "25006"
 _NOT_PERMITTED: Final = "42501"
 _LOCKED: Final = "55P03"
@@ -43,15 +43,16 @@ Rows = list[list[bytes]]
 
 
 class DatabaseConnection:
-    """Connects when it is needed, and again after each error. One thread uses it; any may call :meth:`hurry`.
+    """A connection to PostgreSQL's primary that is opened on demand, and again after each error. Only one
+    thread may use it, but any thread may call :meth:`hurry`.
 
-    Statements block in libpq, which takes the interpreter from the engine's thread only once for each.
-    Other threads shut the socket down: if a statement takes too long, and if its server has a successor.
+    Statements block in libpq, so each statement takes the GIL from the engine's thread only once. Watcher
+    threads shut the socket down if a statement takes too long, or if another server has become the primary.
     """
 
     def __init__(self, url: str, patience_s: float) -> None:
-        """``patience_s``: the timeout of a statement. It doubles for one that exceeds it, so that a slow
-        database is still usable. Raises :class:`BadUrl`."""
+        """``patience_s`` is the timeout of a statement. It doubles for a statement that has exceeded it, so
+        that a slow database is still usable. Raises :class:`BadUrl` if ``url`` is invalid."""
         self._parameters: Final = parse_url(url)
         self.place = place_of(self._parameters)
         """The server and the database, for messages."""
@@ -59,10 +60,11 @@ class DatabaseConnection:
         self._limits_s: Final[dict[bytes, float]] = {}
         self._primary: Primary | None = None
         self._preferred: Primary | None = None
-        """The last server, or its successor. Its connection may be closed."""
+        """The server to prefer on the next connect: the last primary, or its successor. Its connection may be
+        closed."""
         self._sought = 0
         self._socket: socket.socket | None = None
-        """A copy of the connection's socket, for the other threads."""
+        """A duplicate of the connection's socket, which the watcher threads use to abort a statement."""
         self._lock: Final = threading.Lock()
         self._began_s = self._due_s = self._end_s = math.inf
         self._warning = self._successor = ""
@@ -76,21 +78,21 @@ class DatabaseConnection:
         return self._primary is not None
 
     def hurry(self, limit_s: float) -> None:
-        """Makes all statements fail that have not ended ``limit_s`` from now."""
+        """Sets a deadline ``limit_s`` seconds from now. Any statement that has not finished by then fails."""
         self._end_s = time.monotonic() + limit_s
 
     def seek(self, timeline: int) -> None:
-        """Leaves the present server as soon as another primary answers, on ``timeline`` or a later one. 0
-        ends the search."""
+        """Starts a background search for another primary on PostgreSQL timeline ``timeline`` or later. The
+        connection switches to that server as soon as it answers. A ``timeline`` of 0 stops the search."""
         self._sought = timeline
 
     def close(self) -> None:
-        """Closes the connection for good."""
+        """Closes the connection permanently."""
         self._closed.set()
         self.disconnect()
 
     def disconnect(self) -> None:
-        """Closes the connection. The next statement opens another."""
+        """Closes the connection. The next statement opens a new connection."""
         with self._lock:
             if self._primary is not None and self._socket is not None:
                 self._primary.connection.close()
@@ -99,8 +101,9 @@ class DatabaseConnection:
             self._sought = 0
 
     def run(self, sql: bytes, values: Sequence[bytes] | None = None) -> Rows:
-        """Runs a transaction: one statement with binary ``values`` and results, or without ``values`` several
-        statements, whose last gives its results as text. Raises :class:`JournalError`."""
+        """Runs ``sql`` as one transaction, and returns its rows. With ``values``, it is a single statement
+        with binary parameters and results. Without, it may have several statements, and the rows of the last
+        are returned as text. Raises :class:`JournalError` if it fails."""
         wire = (self._primary or self._connect()).connection.pgconn
         limit_s, began_s, self._warning = self._limits_s.get(sql, self._patience_s), time.monotonic(), ""
         self._began_s, self._due_s = began_s, began_s + limit_s
@@ -163,8 +166,10 @@ class DatabaseConnection:
         return primary
 
     def _notice(self, notice: psycopg.errors.Diagnostic) -> None:
-        """A commit whose wait for its replica was cancelled reports success, with a warning. That has no code
-        of its own, and the server may translate it. Other warnings, as of a wraparound, do no harm."""
+        """Records PostgreSQL's warning that a commit may not be replicated. A commit whose wait for its
+        synchronous replica was cancelled reports success with only this warning. The warning has no code of
+        its own, and the server may translate it. Other warnings, such as those about wraparound, are
+        ignored."""
         said = notice.message_primary or "a warning"
         is_about_replica = notice.source_file == "syncrep.c" or "synchronous replication" in said
         if notice.severity_nonlocalized == "WARNING" and is_about_replica:
@@ -177,7 +182,8 @@ class DatabaseConnection:
                     self._shut_down()
 
     def _watch_primary(self) -> None:
-        """A host that fails says nothing. Waiting for the statement's timeout would end leases."""
+        """Searches for a new primary while a statement gets no answer. A failed host sends no error, and
+        waiting for the statement's timeout would let leases expire."""
         while not self._closed.wait(_WATCH_S):
             previous = self._primary
             if previous is None or self._is_answering():
@@ -187,7 +193,8 @@ class DatabaseConnection:
             self._closed.wait(ROUND_S - _WATCH_S)
 
     def _watch_others(self) -> None:
-        """Serves :meth:`seek`. A silent host prolongs that search, which must not hold up the one above."""
+        """Runs the search that :meth:`seek` requests. It has its own thread, because an unresponsive host
+        prolongs this search, which must not delay :meth:`_watch_primary`."""
         while not self._closed.wait(_WATCH_S):
             previous, sought = self._primary, self._sought
             if previous is None or not sought:
@@ -201,7 +208,8 @@ class DatabaseConnection:
         return self._primary is not primary or self._sought != sought
 
     def _move(self, previous: Primary, found: Primary | None) -> None:
-        """Makes the open statement or the next one fail, if a search has found another server."""
+        """Switches to the server that a search has found, if it is not the current one. The running or next
+        statement fails, and the reconnect prefers the new server."""
         if found is None:
             return
         found.connection.close()

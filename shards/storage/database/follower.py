@@ -24,7 +24,7 @@ from quorate.shards.storage.store.batch import RocksBatch
 from quorate.shards.storage.store.rocks import RocksStore
 
 BEHIND_BYTES: Final = 256 << 10
-"""After a read of this size, the journal probably has more."""
+"""If one read from the journal returns at least this many bytes, the journal probably has more records."""
 STALL_MS: Final = 5
 _DAMAGED: Final = (
     "the database is damaged; if a process is still active, keep it running, run `quorate snapshot save`, "
@@ -33,18 +33,18 @@ _DAMAGED: Final = (
 
 
 class Caches(Protocol):
-    """Where a follower keeps its cache."""
+    """Provides the local store into which the journal is replayed."""
 
     def new_store(self) -> RocksStore:
         """Discards the previous store, and opens an empty one. Raises :class:`StoreFailed`."""
 
     async def sleep(self, duration_ms: int) -> None:
-        """Waits."""
+        """Waits for ``duration_ms`` milliseconds."""
 
 
 class Follower:
-    """Replays the journal. It also remembers the newest record that its process has ever seen, and so notices
-    a database that has lost records."""
+    """Replays the journal into the local cache. It also remembers the newest record that its process has ever
+    seen, so that it notices when the database has lost records."""
 
     def __init__(
         self, journal: Journal, caches: Caches, seen: Record | None = None, growth: Growth | None = None
@@ -62,21 +62,23 @@ class Follower:
         self.is_behind = True
         """Whether the journal probably has more records."""
         self.has_resigned = False
-        """Whether the writer of ``last`` has stopped."""
+        """Whether the process that wrote the record ``last`` has logged that it stopped."""
         self.began = 0
-        """The record with which the replay began."""
+        """The sequence number of the record with which the replay began."""
         self._bodies: list[bytes] = []
-        """The beginning of a message."""
+        """The record bodies read so far of a message that spans several records."""
 
     def reset(self) -> None:
-        """Makes the replay begin again."""
+        """Discards the replay's progress, so that it starts over with an empty cache."""
         self.last = self.cache = None
         self.is_whole = self.has_resigned = False
         self.is_behind = True
         self._bodies = []
 
     def check_cluster(self, head: Record) -> None:
-        """Forgets a cluster that has a successor. Raises :class:`Incompatible` for a foreign one."""
+        """Compares the cluster id in the journal's newest record, ``head``, with the one that this process
+        has seen. Restarts the replay if the journal's cluster is a recovered or restored successor. Raises
+        :class:`Incompatible` if the clusters are unrelated."""
         seen = self.seen
         if head.timeline == UNFINISHED or (seen is not None and seen.cluster == head.cluster):
             return
@@ -90,7 +92,8 @@ class Follower:
             )
 
     async def follow(self, head: Record) -> bool:
-        """Replays some records, and returns whether there were any. ``head``: a recent newest record.
+        """Replays the next records of the journal, and returns whether there were any. ``head`` is the
+        journal's newest record as of a recent poll.
 
         Raises :class:`JournalError`, :class:`Incompatible` and :class:`StoreFailed`.
         """
@@ -100,7 +103,7 @@ class Follower:
             first, *records = records
             self._saw(first)
             if (first.seq, first.writer) != (last.seq, last.writer):
-                self.reset()  # Its place was freed, or has another record now.
+                self.reset()  # The last replayed record was deleted, or replaced by a different record.
                 return True
         size = 0
         for record in records:
@@ -115,22 +118,24 @@ class Follower:
         return size > 0
 
     def _continues(self, record: Record) -> bool:
-        """Not behind a gap. Nor at the end of a recovery, whose copy replaces everything before it."""
+        """Whether ``record`` directly continues the replay. It does not after a gap, or at the end of a
+        recovery, whose copy of the store replaces all earlier records."""
         last = self.last
         if last is None:
             return True
         return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self.began)
 
     async def _check_gap(self, record: Record) -> None:
-        """Raises :class:`JournalError` if a new replay would stop at the same gap before ``record``. Appends
-        delete only records before the last copy."""
+        """Raises :class:`JournalError` if the gap before ``record`` means that the journal is damaged, so
+        that a new replay would stop there too. A gap before the last copy of the store is normal, because
+        appends delete those records."""
         missing = record.seq - 1
         is_gap = self.last is not None and self.last.seq < missing
         if is_gap and (await self._journal.look()).head.base <= missing:
             raise JournalError(f"the journal lacks record {missing}: {_DAMAGED}")
 
     async def _begin(self, head: Record) -> Sequence[Record]:
-        """The first records of the last whole copy."""
+        """Returns the first records to replay: the start of the journal's last complete copy of the store."""
         if not head.base:
             return ()
         if self.seen is not None and self.seen.seq < head.base:

@@ -1,6 +1,8 @@
-"""Ends a process whose cache's disk is full, if another one can serve. Its node would refuse new data.
+"""Stops a process whose cache disk is full, if another process can serve. Otherwise its node would refuse new
+data.
 
-Without a standby, the active process stays. Its errors then name the node ``database``, but mean this disk.
+Without a standby, the active process keeps running. Its errors then name the node ``database``, but mean this
+disk.
 """
 
 from __future__ import annotations
@@ -13,18 +15,21 @@ from quorate.shards.storage.database.reports import active_report, lacked_machin
 from quorate.shards.storage.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
 
 PATIENCE_S: Final = {STANDBY: 3.0, ACTIVE: 8.0}
-"""By role. If all share the disk, the standbys end first, and the active process goes on serving reads."""
+"""How long a process tolerates a full disk, by role. If all processes share the disk, the standbys exit
+first, and the active process continues to serve reads."""
 
 
 class FullDisk:
-    """Runs on the thread of the roles."""
+    """Stops this process if its cache disk stays full and another process can serve. It runs on the same
+    thread as :class:`Roles`."""
 
     def __init__(self, roles: Roles) -> None:
         self._roles: Final = roles
         self._since_s: float | None = None
 
     def check(self) -> None:
-        """Call it after each report. Raises :class:`StoreFailed`."""
+        """Raises :class:`StoreFailed` if the disk has been full for too long and another process can serve.
+        Call it after each status report to the database."""
         roles, now_s = self._roles, time.monotonic()
         state, cache = roles.journal_state, roles.follower.cache
         if state is None or cache is None or cache.store.space.free >= cache.store.space.reserve:

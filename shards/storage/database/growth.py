@@ -1,5 +1,5 @@
-"""How large the journal may be. Deleted records keep their space until vacuum comes, so that depends on how
-much is written meanwhile."""
+"""Estimates how large the journal may get. Deleted records keep their space until PostgreSQL vacuums them, so
+the size depends on how much is written in the meantime."""
 
 from __future__ import annotations
 
@@ -7,28 +7,33 @@ from collections import deque
 from typing import Final
 
 VACUUM_MS: Final = 180_000
-"""Autovacuum comes once a minute by default. It may find its workers busy, and needs time itself."""
+"""The time within which deleted records are expected to be vacuumed. Autovacuum runs once a minute by
+default, but its workers may be busy, and it takes time itself."""
 
 
 def journal_bound(store_bytes: int, recent_bytes: int = 0) -> int:
-    """The size below which the journal of such a store stays, unless a snapshot holds up vacuum.
-    ``recent_bytes``: the most that has entered it within ``VACUUM_MS``."""
+    """Returns an upper bound on the journal's size for a store of ``store_bytes``. It holds unless a database
+    snapshot blocks vacuum. ``recent_bytes`` is the most that was written to the journal within any
+    ``VACUUM_MS``."""
     return 7 * store_bytes + (200 << 20) + recent_bytes
 
 
 class Growth:
-    """The journal during the last ``VACUUM_MS``. Other threads may read its public attributes."""
+    """Tracks how much the journal has grown during the last ``VACUUM_MS``. Other threads may read its public
+    attributes."""
 
     def __init__(self) -> None:
         self.entered_bytes = 0
         """The size of all records that this process has replayed or written."""
         self.recent_bytes = 0
-        """See :func:`journal_bound`. It never falls, since the journal's files never shrink."""
+        """The most bytes that were written to the journal within any ``VACUUM_MS``. It never decreases, since
+        the journal's files never shrink."""
         self.is_growing = False
         self._samples: Final[deque[tuple[int, int, int]]] = deque()
 
     def note(self, now_ms: int, size: int) -> None:
-        """Takes a sample. ``size`` is that of the journal's files."""
+        """Records a sample, and updates ``recent_bytes`` and ``is_growing``. ``size`` is the current size of
+        the journal's files."""
         samples = self._samples
         samples.append((now_ms, self.entered_bytes, size))
         while samples[0][0] < now_ms - VACUUM_MS:

@@ -1,4 +1,4 @@
-"""The port to the journal: a sequence of records in a database, and the reports of the processes beside it.
+"""The interface to the journal: a sequence of records in a database, plus a status report from each process.
 
 Its methods are coroutines so that the simulator can delay them. With a real database they block their thread,
 and :func:`finish` runs them.
@@ -17,13 +17,15 @@ T = TypeVar("T")
 
 FORMAT: Final = 2
 """The version of the schema and of ``steps.py``. ``journal_format()`` returns it. Changes that only a new
-feature level writes need no new version, since the level enters the journal first."""
+feature level writes need no new version, since the level is written to the journal first."""
 UNFINISHED: Final = 0
-"""The timeline in the records of ``snapshot restore`` and ``recover``, except in their last one."""
+"""A special timeline value that marks the records of a ``snapshot restore`` or ``recover`` in progress. Only
+their last record has the real timeline."""
 DIVERGED: Final = 1 << 62
-"""A process reports to have seen this record if the journal has another one in place of one that it saw."""
+"""A special sequence number. A process reports it as its newest seen record if the journal has replaced a
+record that the process saw with a different one."""
 ACCEPTS_LOSS: Final = "which accepts the loss and raises the fencing tokens"
-"""Marks a problem that only ``quorate recover`` ends."""
+"""A message that contains this text describes a problem that only ``quorate recover`` can resolve."""
 RECOVER: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
 
 
@@ -32,7 +34,7 @@ class JournalError(Exception):
 
 
 class Refused(JournalError):
-    """The database refuses until an operator changes something, such as a password."""
+    """The database refuses access until an operator changes something, such as a password."""
 
 
 class NoJournal(Refused):
@@ -48,52 +50,55 @@ class Record(NamedTuple):
 
     seq: int
     writer: bytes
-    """16 bytes, drawn for each takeover."""
+    """The writer's id: 16 random bytes, generated at each takeover."""
     cluster: bytes
     base: int
-    """A replay from this record on gives the whole store; 0 until a restore has copied everything."""
+    """The sequence number from which a replay rebuilds the whole store; 0 until a restore has copied
+    everything."""
     timeline: int
-    """The database's timeline on which the writer last knew the journal to be whole. It grows with each
-    failover, and with each restore to a point in time."""
+    """The PostgreSQL timeline on which the writer last knew the journal to be complete. The timeline
+    increases with each failover, and with each point-in-time restore."""
     body: bytes = b""
     turns: bool = False
-    """Whether a copy of the store begins here. A journal of format 1 then frees records."""
+    """Whether a new copy of the store begins with this record. A journal of format 1 then deletes old
+    records."""
 
 
 class Report(NamedTuple):
-    """A process's description of itself, which it writes about once a second."""
+    """A process's status report, which it writes to the database about once a second."""
 
     id: bytes
-    """16 bytes, drawn at its start."""
+    """The process's id: 16 random bytes, generated when it starts."""
     name: str
     address: str
-    """Where it serves clients while it is active."""
+    """The address at which the process serves clients while it is active."""
     role: str
     release: str
     level: int
-    """The highest feature level that it knows."""
+    """The highest feature level that the process supports."""
     cluster: bytes
     seen: int
-    """The newest record of that cluster which it has seen."""
+    """The sequence number of the newest record of ``cluster`` that the process has seen."""
     applied: int
-    """The newest record in its cache."""
+    """The sequence number of the newest record in the process's cache."""
     lag_ms: int = 0
-    """The age of the first record that its cache lacked. The database adds this field and the next."""
+    """The age of the first record that the process's cache lacked. The database fills in this field and
+    ``silent_ms``."""
     silent_ms: int = 0
     """The age of the report."""
     ports: str = ""
-    """An encoded :class:`~quorate.shards.storage.database.ports.Ports`. It follows the address in its column,
-    after a space."""
+    """An encoded :class:`~quorate.shards.storage.database.ports.Ports`. It is stored in the address column,
+    after the address and a space."""
 
 
 class JournalState(NamedTuple):
-    """The journal at one moment."""
+    """The state of the journal, and the reports of all processes, at one moment."""
 
     head: Record
     """The newest record, without its body."""
     head_age_ms: int
     timeline: int
-    """The database's present timeline."""
+    """The database's current PostgreSQL timeline."""
     is_copy: bool
     """Whether the newest record came from a dump, not from its writer."""
     size: int
@@ -110,30 +115,33 @@ class Journal(Protocol):
         """Creates the journal with its first record, in one transaction, unless it exists."""
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
-        """Stores ``report``, deletes the reports with the ids in ``forget``, and describes the journal."""
+        """Stores ``report``, deletes the reports with the ids in ``forget``, and returns the journal's
+        current state."""
 
     async def since(self, seq: int) -> Sequence[Record]:
-        """The records from ``seq`` on, in order, up to a few megabytes. Record ``seq`` has no body. Records
-        before the newest ``base`` may be missing."""
+        """Returns the records from ``seq`` on, in order, up to a few megabytes. The body of record ``seq`` is
+        omitted. Records before the newest ``base`` may be missing."""
 
     async def append(self, record: Record, former: bytes, timeline: int) -> None:
-        """Commits ``record``. Fails unless the newest record is the one before it, by the writer ``former``,
-        and the database is on ``timeline``."""
+        """Commits ``record``. Fails unless the journal's newest record directly precedes it and was written
+        by ``former``, and the database is on ``timeline``."""
 
     def seek(self, timeline: int) -> None:
         """Until the next :meth:`look`, searches in the background for another primary, on ``timeline`` or a
-        later one. If one answers, a statement fails, and the next ones go there."""
+        later one. If such a server answers, one statement fails, and later statements go to that server."""
 
 
 def is_ahead(report: Report, head: Record) -> bool:
-    """Whether a process has seen more than the journal has."""
+    """Whether the process that wrote ``report`` has seen records that the journal lacks. ``head`` is the
+    journal's newest record."""
     if report.cluster == head.cluster:
         return report.seen > head.seq
     return is_successor(report.cluster, head.cluster)
 
 
 def witness(state: JournalState) -> str:
-    """Names a process that has seen more than the journal has; empty if there is none."""
+    """Returns an error message if some process has seen records that the journal lacks; otherwise an empty
+    string."""
     for report in state.reports:
         if is_ahead(report, state.head):
             lost = f"the database has lost records that {report.name} has seen, by a failover or a restore"
@@ -147,8 +155,9 @@ def witness(state: JournalState) -> str:
 
 
 def objection(state: JournalState, is_lossless: bool) -> str:
-    """Why the journal may lack acknowledged records, so that no process may take it over; empty if one may.
-    ``is_lossless``: the operator has declared that failovers lose nothing."""
+    """Returns the reason why the journal may lack acknowledged records, so that no process may take it over.
+    Returns an empty string if a takeover is safe. ``is_lossless`` says that the operator has declared that
+    failovers lose nothing."""
     if state.head.timeline == UNFINISHED:
         return "`quorate snapshot restore` or `quorate recover` is under way; if it has ended, run it again"
     if state.is_copy:
@@ -167,7 +176,8 @@ def objection(state: JournalState, is_lossless: bool) -> str:
 
 
 def finish(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine whose ports block instead of yielding."""
+    """Runs a coroutine to completion without an event loop, and returns its result. Everything that it awaits
+    must block instead of yielding."""
     try:
         coroutine.send(None)
     except StopIteration as end:

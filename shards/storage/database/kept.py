@@ -1,4 +1,5 @@
-"""The latest records of the journal, which a process keeps for a database that loses them in a failover.
+"""The latest records of the journal, which a process keeps in memory so that it can resend them if the
+database loses them in a failover.
 
 A standby process keeps the records that it reads, too. It may take over while PostgreSQL's replica lags, as
 in a rolling restart. If that replica is then promoted, it lacks records of the previous writer.
@@ -19,19 +20,20 @@ KEPT_BYTES: Final = 64 << 20
 
 
 class KeptRecords:
-    """Consecutive records of any writer. The oldest is never sent again: it marks where the others begin."""
+    """The latest consecutive journal records, from any writer, kept in memory for resending after a failover.
+    The oldest record is never resent: it only marks where the others begin."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes: Final = limit_bytes
         self._records: Final[deque[Record]] = deque()
         self._bytes = 0
-        """The size of all but the oldest."""
+        """The total size of all records except the oldest."""
 
     def __iter__(self) -> Iterator[Record]:
         return iter(self._records)
 
     def add(self, record: Record) -> None:
-        """Keeps the next record, and drops old ones beyond the limit."""
+        """Appends the next record, and drops the oldest records while the size limit is exceeded."""
         records = self._records
         if records:
             self._bytes += len(record.body) + RECORD_BYTES
@@ -46,21 +48,23 @@ class KeptRecords:
         self._bytes = 0
 
     def writer_of(self, seq: int) -> bytes | None:
-        """The writer of record ``seq``, or the last writer for a later one. None if it is not kept."""
+        """Returns the writer of record ``seq``, or of the newest kept record if ``seq`` is later than that.
+        Returns None if ``seq`` is older than all kept records."""
         records = self._records
         at = seq - records[0].seq
         return None if at < 0 else records[min(at, len(records) - 1)].writer
 
 
 class KeepingFollower(Follower):
-    """The follower of a process that may take over."""
+    """Replays the journal, and also keeps the latest records in memory, because this process may take over
+    and have to resend them."""
 
     def __init__(
         self, journal: Journal, caches: Caches, seen: Record | None, growth: Growth, kept_bytes: int
     ) -> None:
         super().__init__(journal, caches, seen, growth)
         self.kept: Final = KeptRecords(kept_bytes)
-        """The records up to ``last``. After a takeover, the writer adds its own."""
+        """The latest records, up to ``last``. After a takeover, the writer adds its own records."""
 
     def reset(self) -> None:
         super().reset()

@@ -9,25 +9,27 @@ from quorate.shards.storage.database.journal import FORMAT
 
 
 class Ports(NamedTuple):
-    """The ports of one process."""
+    """The endpoints and capabilities that a process announces in its status report."""
 
     addresses: dict[str, str]
-    """By service: ``clients``, ``grpc``, or what :func:`etcd_service` returns."""
+    """The process's address for each service: ``clients``, ``grpc``, or a name from :func:`etcd_service`."""
     hosts: list[str] | None
-    """The hosts that its certificate names; None without TLS."""
+    """The hosts that the process's certificate covers; None without TLS."""
     relay_key: bytes
-    """Standbys sign the addresses of clients with it. Empty for an older release."""
+    """The key with which standbys sign the addresses of the clients that they relay. Empty for an older
+    release."""
     format: int = FORMAT
-    """The newest format of the journal that it knows."""
+    """The newest journal format that the process supports."""
     allows: tuple[str, ...] = ()
-    """The flags with which it lets in clients without TLS, or without a certificate."""
+    """The command-line flags by which the process admits clients without TLS, or without a certificate."""
     machines: tuple[str, ...] = ()
-    """The machines of users that it knows, each with a version."""
+    """The user-defined state machines that the process has loaded, each with a version."""
     warnings: tuple[str, ...] = ()
-    """Problems of its certificates. Only this way can ``status`` learn those of a standby."""
+    """Warnings about the process's certificates. This is the only way in which ``status`` learns a standby's
+    warnings."""
 
     def encode(self) -> str:
-        """Encodes it for a report."""
+        """Encodes these fields as JSON, for the process's status report."""
         told = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
         more = {"format": self.format, "allows": self.allows, "machines": self.machines}
         warnings = {"warnings": self.warnings} if self.warnings else {}
@@ -35,8 +37,8 @@ class Ports(NamedTuple):
 
     @staticmethod
     def decode(text: str) -> Ports:
-        """Decodes it from a report. The text of an older release may be empty. One that no process has
-        written counts as empty, too: a stray row must not end the processes that read it."""
+        """Decodes the JSON from a process's status report. An older release may send an empty text. Malformed
+        text counts as empty too, because a stray row must not crash the processes that read it."""
         try:
             told = json.loads(text)
             return Ports(
@@ -53,5 +55,6 @@ class Ports(NamedTuple):
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:
-    """The service name of an etcd API endpoint. ``is_advertised``: of its address behind a port mapping."""
+    """Returns the service name of the etcd API endpoint for ``namespace``. With ``is_advertised``, returns
+    the name for its advertised address, as behind a port mapping."""
     return f"{'advertised ' if is_advertised else ''}etcd {namespace}".strip()

@@ -41,7 +41,7 @@ SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
 WHERE lower(nspname) = $1::text AND proname = 'journal_format' AND nspname <> $1::text
 """
 _ROUTINES: Final = ("format", "begin", "first", "append", "since", "look", "free", "add_part", "timeline")
-"""Of all formats."""
+"""The names of the journal's SQL routines in all formats, without the prefix ``journal_``."""
 _LACKED: Final = b"""
 WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
 tables AS (
@@ -64,7 +64,7 @@ WHERE (pronamespace = place.oid AND proname ~ '^journal_(format|begin|first|appe
     OR p.oid = 'pg_current_xact_id'::regproc) AND NOT has_function_privilege(p.oid, 'EXECUTE')
 HAVING count(*) > 0
 """
-"""The statements that would give the role the rights that it lacks."""
+"""A query that returns the SQL statements that would give the current role the rights that it lacks."""
 _CHECK_FORMAT_1: Final = b"""
 SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
@@ -74,8 +74,8 @@ SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
         AND strpos(prosrc, 'FROM "' || nspname || '".journal ') = 0)
 FROM pg_namespace n WHERE nspname = $1::text
 """
-"""For format 1: whether the role may create and truncate partitions, and whether the functions name this
-schema."""
+"""A query for a journal of format 1. It returns whether the role may create and truncate partitions, and
+whether the functions refer to this schema by its current name."""
 _CALLS: Final = {
     1: {
         "append": "SELECT * FROM {schema}.journal_append($1, $2, $3, $4, $5, $6, $9, $7, $8)",
@@ -88,12 +88,13 @@ _CALLS: Final = {
         "look": "CALL {schema}.journal_look({path}, $1, $2, NULL)",
     },
 }
-"""By format."""
+"""The SQL that calls each of the journal's routines, by format number and routine name."""
 _YES: Final = b"\1"
 
 
 class PostgresJournal:
-    """See :class:`quorate.shards.storage.database.journal.Journal`. Its methods block."""
+    """The journal in a PostgreSQL schema. Implements
+    :class:`quorate.shards.storage.database.journal.Journal`, with methods that block."""
 
     def __init__(self, connection: DatabaseConnection, schema: str) -> None:
         """``schema`` has only letters, digits, ``_`` and ``-``."""
@@ -101,8 +102,9 @@ class PostgresJournal:
         self.schema: Final = schema
         self._quoted: Final = f'"{schema}"'
         self._format = 0
-        """As found on this connection; 0 before that."""
-        # Behind a pooler, another program's temporary table would otherwise hide one of these.
+        """The journal's format, as detected on this connection; 0 until it is checked."""
+        # List pg_temp last. Behind a connection pooler, another program's temporary table could otherwise
+        # hide one of the journal's tables.
         path = f"'{self._quoted}, pg_temp'"
         self._calls: Final = {
             (number, name): call.format(schema=self._quoted, path=path).encode()
@@ -116,7 +118,8 @@ class PostgresJournal:
 
     @property
     def removal(self) -> str:
-        """The statements that delete the cluster, and nothing else that the schema has."""
+        """The SQL statements that delete the cluster's tables and routines, and leave the rest of the schema
+        alone."""
         routines = ", ".join(f"{self._quoted}.journal_{name}" for name in _ROUTINES)
         tables = f"{self._quoted}.journal, {self._quoted}.processes"
         return f"DROP TABLE {tables}; DROP ROUTINE IF EXISTS {routines}"
@@ -176,17 +179,20 @@ class PostgresJournal:
             )
         if names_itself == _YES:
             return 1
-        if not self.migrate():  # Its functions would use the schema that has its old name.
+        # The schema was renamed, and its format 1 functions still refer to the old name.
+        if not self.migrate():
             raise JournalError(f"{self._where} was renamed; its conversion waits for a dump or a lock")
         return self._check()
 
     def _script(self, sql: str) -> None:
-        """Runs statements in the schema. They are one message, so their commit waits for no other one."""
+        """Runs SQL statements in the journal's schema, as one transaction. They are sent in a single message,
+        so the commit does not have to wait for another message from this process."""
         settings = f"SET LOCAL search_path = {self._quoted}, pg_temp; SET LOCAL lock_timeout = '1s'"
         self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
 
     def migrate(self) -> bool:
-        """Converts format 1. Returns False if the tables are in use. Raises :class:`JournalError`."""
+        """Converts a journal of format 1 to the current format. Returns False if the tables are in use.
+        Raises :class:`JournalError`."""
         self._format = 0
         self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
         if self._read_format() == 1:
@@ -203,9 +209,9 @@ class PostgresJournal:
             )
 
     async def create(self, first: Record) -> None:
-        """Creates the schema unless it exists, so a role that may not create schemas can use its own. The
-        record gets the present timeline, unless it is unfinished. If another process is quicker, its journal
-        stays."""
+        """Creates the journal with its first record. The schema is created only if it is missing, so a role
+        that may not create schemas can use an existing one. The record gets the current timeline, unless it
+        is marked as unfinished. If another process creates the journal first, that journal is kept."""
         timeline = str(UNFINISHED) if first.timeline == UNFINISHED else "journal_begin()"
         writer, cluster, body = (f"decode('{one.hex()}', 'hex')" for one in (first[1], first[2], first.body))
         [[has_schema, has_format, _]] = self._ask(_FIND)
@@ -216,8 +222,8 @@ class PostgresJournal:
                 "".join(
                     [
                         "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
-                        # This fails if the role may not use the schema. The path would then lead to temporary
-                        # tables.
+                        # This statement fails if the role may not use the schema. Without it, the search path
+                        # would fall through to pg_temp, and temporary tables would be created.
                         f"SELECT to_regclass('{self._quoted}.journal');",
                         _source("tables.sql"),
                         _source("schema.sql"),
@@ -260,8 +266,9 @@ class PostgresJournal:
         return state
 
     def _store_address(self, report: Report) -> None:
-        """Updates the column with the ports, which ``journal_look`` writes only once. It waits
-        for no locked row and no replica: the next look repeats an update that was lost."""
+        """Updates the address column of a process's report, which includes its ports; ``journal_look`` writes
+        that column only once. The update does not wait for locked rows or for replicas, because the next poll
+        repeats it if it was lost."""
         address = f"convert_from(decode('{report.address.encode().hex()}', 'hex'), 'UTF8')"
         row = f"SELECT id FROM processes WHERE id = decode('{report.id.hex()}', 'hex') FOR UPDATE SKIP LOCKED"
         update = f"UPDATE processes SET address = {address} WHERE id IN ({row})"
@@ -283,15 +290,18 @@ class PostgresJournal:
 
 
 def _sought_by_standby(state: JournalState) -> int:
-    """The earliest timeline of another server for which a standby leaves this one; 0 if it stays."""
+    """Returns the lowest timeline that another primary must have for a standby to switch to it. Returns 0 if
+    the standby should not search for another primary."""
     if objection(state, is_lossless=False):
         return state.timeline  # The active process may have chosen another server on this timeline.
-    # A previous primary that still accepts writes looks as if the active process had died.
+    # If the journal is silent, this server may be a previous primary that still accepts writes, so search on
+    # later timelines.
     return state.timeline + 1 if state.head_age_ms > 1000 * SILENT_S else 0
 
 
 def is_published(connection: DatabaseConnection) -> bool:
-    """Whether the database sends the rows of each new table to subscribers, which stop if they lack it."""
+    """Whether the database has a logical replication publication for all tables. Its subscribers get the rows
+    of each new table, and stop if they lack that table."""
     return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
 
 

@@ -1,4 +1,5 @@
-"""Lets the standby with the right state machines take over first. Another would refuse their calls."""
+"""Lets the standby that has the required user-defined state machines take over first. Another standby would
+refuse calls to them."""
 
 from __future__ import annotations
 
@@ -14,12 +15,14 @@ FRESH_MS: Final = 3 * LOOK_MS
 
 
 class Precedence:
-    """Runs on the thread of the roles."""
+    """Decides whether another standby is better suited to take over than this process. It runs on the same
+    thread as :class:`Roles`."""
 
     def __init__(self, roles: Roles) -> None:
         self._roles: Final = roles
         self._active: Report | None = None
-        """The last active process. One that stops deletes its report."""
+        """The report of the last active process. It is remembered here because a process deletes its report
+        when it stops."""
 
     def check(self) -> None:
         """Decides whether this process gives way to another standby. Call it after each report."""
@@ -36,5 +39,7 @@ class Precedence:
         roles.gives_way = bool(own and able) and min(able) < own[0]
 
     def _rank(self, report: Report) -> tuple[int, int]:
-        """Lower is better. The active process may be unknown, or may itself lack a machine."""
+        """Ranks a standby for a takeover; lower is better. The first item counts the active process's state
+        machines that the standby lacks. The second prefers more state machines in total, because the active
+        process may be unknown, or may itself lack one."""
         return len(lacked_machines(report, self._active)), -len(Ports.decode(report.ports).machines)

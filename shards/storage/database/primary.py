@@ -1,12 +1,12 @@
 """Finds the server that accepts writes, among the hosts of a URL.
 
-libpq would try one host after the other, so a silent one would cost its whole timeout. It would also
-believe what a pooler remembers of a server's role. This module dials all addresses of all hosts at once, and
-asks each server.
+libpq would try one host after the other, so an unresponsive host would cost its whole timeout. It would also
+trust the server role that a connection pooler has cached. This module dials all addresses of all hosts at
+once, and asks each server.
 
 A previous primary that still accepts writes is avoided by its older timeline. That has limits:
 
-- After two failovers it may have the present timeline. A process prefers the server that it used last, but
+- After two failovers it may have the current timeline. A process prefers the server that it used last, but
   only the journal tells the two apart: see ``Writer.repair``.
 - A new process knows no timeline, so it takes the latest among the servers that answer within ``CONNECT_S``.
   A silent address therefore delays its start by that time.
@@ -36,37 +36,40 @@ from quorate.shards.storage.database.url import place_of, server_of, setting, wi
 
 VERSION_MIN: Final = 13
 CONNECT_S: Final = 3
-"""For each address, unless the URL or ``PGCONNECT_TIMEOUT`` says otherwise."""
+"""The connect timeout for each address, unless the URL or ``PGCONNECT_TIMEOUT`` sets another."""
 ROUND_S: Final = 0.4
-"""Each host is dialled this often, even while earlier tries wait: its address may have moved since."""
+"""Each host is dialled this often, even while earlier attempts are pending, because its address may have
+changed."""
 READ_ONLY: Final = "the server is read-only: name the primary server, or list all hosts in the URL"
 _TRIES_MAX: Final = 8
-"""At a time, for one address, and for the resolution of one name."""
+"""The maximum number of concurrent attempts to connect to one address, or to resolve one name."""
 _OTHERS_S: Final = 0.15
 """After a primary has answered, the other hosts have this time to show a later timeline. A process that
-knows no timeline yet gives them ``CONNECT_S``, since it could not tell a previous primary."""
+knows no timeline yet gives them ``CONNECT_S``, since it could not otherwise recognize a previous primary."""
 _POLL_S: Final = 0.05
 _ASK: Final = b"""
 SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
     left(pg_walfile_name(CASE WHEN NOT pg_is_in_recovery() THEN '0/1'::pg_lsn END), 8)
 """
 _UNSUPPORTED: Final = (b"0A000", b"42501", b"42883", b"55000")
-"""The codes with which a server lacks a function, or withholds it."""
+"""The SQLSTATE codes with which a server reports that a function is missing or not permitted."""
 _PASSING: Final = re.compile(
     "too many|slots are reserved|no more connections|server_login_retry|cannot connect to server|_timeout$"
     "|server conn crashed|the database system is|terminating connection"
 )
-"""Refusals that end by themselves: of a server that is full or restarts, and of pgbouncer meanwhile."""
+"""Matches connection errors that go away by themselves: those of a server that is full or restarting, and
+those of pgbouncer during that time."""
 _FINAL: Final = re.compile(
     "authentication failed|no password|does not exist|no such (database|user)|pg_hba.conf|permission denied"
     "|not permitted|certificate|SSL (was )?required|invalid |unrecognized |unsupported |service file"
     "|definition of service|could not parse"
 )
-"""Refusals that last until an operator changes something."""
+"""Matches connection errors that last until an operator changes something."""
 
 Parameters = Mapping[str, str]
 _Target = tuple[int, str]
-"""The number of a host, and one of its addresses; empty for the host as the URL gives it."""
+"""A host's position in the URL, and one of its IP addresses. The address is empty for the host as the URL
+gives it."""
 
 
 class Primary(NamedTuple):
@@ -74,10 +77,11 @@ class Primary(NamedTuple):
 
     connection: psycopg.Connection[Any]
     place: str
-    """For messages."""
+    """The server's host, port and database name, for messages."""
     timeline: int
     started: bytes
-    """Tells this server from another one, and from its own next start."""
+    """The server's start time. It distinguishes this server from other servers, and from the same server
+    after a restart."""
 
 
 class _ReadOnly(JournalError):
@@ -87,20 +91,22 @@ class _ReadOnly(JournalError):
 def find_primary(
     parameters: Parameters, last: Primary | None, gives_up: Callable[[], bool]
 ) -> Primary | None:
-    """Connects to the primary. ``last``: the previous one, if any. None once ``gives_up`` is true. Raises
-    :class:`JournalError` if all hosts fail."""
+    """Connects to the primary server. ``last`` is the previous primary, if any. Returns None once
+    ``gives_up`` returns True. Raises :class:`JournalError` if all hosts fail."""
     return _Search(parameters, last, 0 if last is None else last.timeline, b"").run(gives_up)
 
 
 def find_other(
     parameters: Parameters, present: Primary, timeline: int, gives_up: Callable[[], bool]
 ) -> Primary | None:
-    """The same for a primary other than ``present``, on ``timeline`` or a later one."""
+    """Connects to a primary other than ``present``, on ``timeline`` or a later one. Returns None once
+    ``gives_up`` returns True. Raises :class:`JournalError` if all hosts fail."""
     return _Search(parameters, None, timeline, present.started).run(gives_up)
 
 
 class _Search:
-    """Dials on other threads, since neither libpq nor the resolver can be interrupted."""
+    """A search for the primary among all hosts of the URL. It dials on other threads, since neither libpq nor
+    the resolver can be interrupted."""
 
     def __init__(self, parameters: Parameters, last: Primary | None, timeline: int, besides: bytes) -> None:
         self._parameters: Final = parameters
@@ -110,12 +116,14 @@ class _Search:
         self._hosts: Final = _hosts_of(parameters)
         self._changed: Final = threading.Condition()
         self._addresses: Final[list[list[str]]] = [[""] for _ in self._hosts]
-        """By host, as its name was last resolved."""
+        """The IP addresses of each host, from the latest resolution of its name."""
         self._tries: Final[Counter[_Target]] = Counter()
-        """Those under way. A target that has been tried stays listed."""
+        """The number of connection attempts in progress for each target. A target stays listed after its
+        attempts have ended."""
         self._round_s = 0.0
         self._failures: Final[dict[_Target, BaseException]] = {}
-        """Only a target's first try counts, so that later ones cannot fail before a slow one succeeds."""
+        """The error of each target's first attempt. Later attempts are ignored, so that they cannot fail the
+        search before a slow first attempt succeeds."""
         self._found: Final[dict[_Target, Primary]] = {}
         self._choice_s = math.inf
         self._is_over = False
@@ -148,8 +156,9 @@ class _Search:
         return None
 
     def _rank(self, target: _Target) -> tuple[int, bool, bool, int]:
-        """Two replicas of one server get the same timeline when each is promoted. Then the last primary is
-        the one that has this process's records, even if it has restarted."""
+        """Ranks a primary that has answered; higher is better. The latest timeline wins, and then the server
+        that this process used last. Two replicas of one server get the same timeline when each is promoted,
+        and only the last used one has this process's records, even if it has restarted."""
         found, last = self._found[target], self._last
         if last is None:
             return found.timeline, False, False, -target[0]
@@ -188,7 +197,9 @@ class _Search:
             self._changed.notify()
 
     def _failure(self) -> BaseException:
-        """A host may be in a failover, so only the refusal of all is final. But they share passwords."""
+        """Builds the error for a search in which all hosts have failed. A host may be in a failover, so the
+        error is permanent only if all hosts refuse. A password error from one host is enough, because all
+        share the password."""
         for error in self._failures.values():
             if not isinstance(error, JournalError):
                 return error
@@ -204,15 +215,17 @@ class _Search:
         return (Refused if is_final else JournalError)(f"database {place_of(self._parameters)}: {text}")
 
     def _failure_of(self, number: int) -> BaseException:
-        """If one address is a replica and another is down, the primary may be failing over."""
+        """Picks the error to report for a host with several addresses. A refusal comes first, and "read-only"
+        last: if one address is a replica and another is down, the primary may be failing over."""
         errors = [self._failures[number, address] for address in self._addresses[number]]
         return max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
 
 
 def _hosts_of(given: Parameters) -> list[Parameters]:
-    """The parameters for each host. Raises :class:`Refused`."""
+    """Splits the connection parameters into one set for each host. Raises :class:`Refused` if the numbers of
+    hosts and ports do not match."""
     parameters = {"fallback_application_name": "quorate", **given}
-    if setting(given, "service"):  # Only libpq reads its file, and only as it begins to connect.
+    if setting(given, "service"):  # Only libpq reads the service file, and only when it begins to connect.
         probe = pq.PGconn.connect_start(make_conninfo("", **given).encode())
         options = {one.keyword.decode(): one.val for one in probe.info}
         probe.finish()
@@ -232,7 +245,8 @@ def _hosts_of(given: Parameters) -> list[Parameters]:
 
 
 def _resolve(host: Parameters) -> list[str]:
-    """The addresses of a host's name; none if libpq needs no resolver for this host."""
+    """Resolves a host's name to its IP addresses. Returns an empty list if the host needs no resolution, as
+    for a Unix socket."""
     name = host.get("host", "")
     if not name or name.startswith(("/", "@")) or host.get("hostaddr"):
         return []
@@ -269,13 +283,15 @@ def _dial(address: Parameters, known: int, besides: bytes) -> Primary:
 
 
 def _connect(address: Parameters) -> psycopg.Connection[Any]:
-    """libpq gives no code for a failed connection, and its ping stops all threads while a host is silent.
-    So the words decide whether a refusal is final. In doubt a process waits, and logs them."""
+    """Opens a connection. Raises :class:`Refused` if the failure is permanent, and otherwise
+    :class:`JournalError`. The error's text decides which: libpq gives no code for a failed connection, and
+    its ping blocks all threads while a host is unresponsive. An unrecognized error counts as transient, so
+    the process logs it and retries."""
     try:
         return psycopg.connect(make_conninfo("", **address), autocommit=True)
     except psycopg.Error as error:
         said = str(error)
-        # The server may speak another language. It puts two spaces before its own words.
+        # The server's message may be in another language. Recognize it by the two spaces that precede it.
         is_after_password = error.pgconn is not None and error.pgconn.used_password and ":  " in said
         is_final = isinstance(error, psycopg.ProgrammingError) or is_after_password or _FINAL.search(said)
     text = _reason(said, address)
@@ -288,7 +304,8 @@ def _connect(address: Parameters) -> psycopg.Connection[Any]:
 
 
 def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
-    """Runs ``_ASK`` with a timeout: a pooler accepts connections while its server is away."""
+    """Runs ``_ASK`` and returns its row. The query has a timeout, because a pooler accepts connections even
+    while its server is down."""
     limit_s = max(CONNECT_S, float(address["connect_timeout"]))
     end_s, results = time.monotonic() + limit_s, []
     try:
@@ -304,7 +321,8 @@ def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
                     break
                 results.append(result)
     except psycopg.Error as error:
-        if not results:  # A pooler says why it hangs up.
+        # If a pooler sent an error before it closed the connection, report that error instead.
+        if not results:
             raise JournalError(_reason(str(error), address)) from None
     result = results[0]
     if result.status == pq.ExecStatus.TUPLES_OK:
@@ -313,7 +331,8 @@ def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
     text = _reason(said.decode(errors="replace"), address)
     if result.error_field(pq.DiagnosticField.SQLSTATE) in _UNSUPPORTED:
         if result.error_field(pq.DiagnosticField.SOURCE_FILE) == b"predicate.c":
-            raise _ReadOnly("it is read-only")  # A replica runs no query if its default is serializable.
+            # A replica refuses every query if its default isolation level is serializable.
+            raise _ReadOnly("it is read-only")
         raise Refused(
             f"{text}; Quorate calls pg_walfile_name() and pg_postmaster_start_time() to notice failovers and "
             "restores: allow them, or choose a server that has them; on Aurora, try "
@@ -327,5 +346,5 @@ def _reason(said: str, address: Parameters) -> str:
 
 
 def one_line(said: str) -> str:
-    """A message of libpq without its guesses, which it indents."""
+    """Reduces a libpq error message to one line, and drops libpq's hints, which are on indented lines."""
     return " ".join(re.sub(r"\n\t.*", "", said).split())

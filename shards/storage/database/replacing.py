@@ -17,7 +17,8 @@ from quorate.shards.storage.database.writer import Writer
 
 
 async def seize(journal: Journal, state: JournalState) -> Writer:
-    """Takes the journal over as it was in ``state``, whatever it lacks. Raises ``JournalError``."""
+    """Takes over the journal as it was in ``state``, even if it lacks acknowledged records. Returns the new
+    writer. Raises ``JournalError``."""
     head = state.head
     takeover = Record(head.seq + 1, secrets.token_bytes(16), head.cluster, head.base, UNFINISHED)
     await journal.append(takeover, head.writer, state.timeline)
@@ -25,8 +26,8 @@ async def seize(journal: Journal, state: JournalState) -> Writer:
 
 
 async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:
-    """Copies a store into a journal that was seized, and leaves it to the first process that takes over.
-    Raises ``JournalError``."""
+    """Copies a store into a journal that :func:`seize` has taken over, and then resigns, so that any process
+    can take over. Raises ``JournalError``."""
     store = ShippingStore(cache, 0, BODY_BYTES // 2)
     store.begin_copy()
     while store.copy_slice():

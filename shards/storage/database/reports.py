@@ -1,4 +1,5 @@
-"""Reads from the processes' reports which one is active, and what another lacks to succeed it."""
+"""Determines from the processes' reports which process is active, and which state machines another process
+lacks to succeed it."""
 
 from __future__ import annotations
 
@@ -8,7 +9,8 @@ from quorate.shards.storage.database.roles import ACTIVE, LOADING
 
 
 def active_report(state: JournalState | None) -> Report | None:
-    """The last process that has taken over, as far as the reports tell. It may have died since."""
+    """Returns the report of the process that took over last, or None if no report says that its process is
+    active. That process may have died since."""
     if state is None:
         return None
     actives = (one for one in state.reports if one.role == ACTIVE and one.cluster == state.head.cluster)
@@ -16,10 +18,12 @@ def active_report(state: JournalState | None) -> Report | None:
 
 
 def lacked_machines(report: Report, active: Report | None) -> list[str]:
-    """The machines of users that only ``active`` knows. After a takeover, the process cannot run them."""
+    """Returns the user-defined state machines that the ``active`` process has and the process of ``report``
+    lacks. That process could not run them after a takeover."""
     told = Ports.decode(report.ports)
     if active is None or told.format == 1:  # Older releases do not name their machines.
         return []
-    if report.role == LOADING and not told.machines:  # It loads them when it has read the journal.
+    # A process loads its state machines only after it has read the journal.
+    if report.role == LOADING and not told.machines:
         return []
     return sorted(set(Ports.decode(active.ports).machines).difference(told.machines))

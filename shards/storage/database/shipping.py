@@ -1,8 +1,8 @@
 """The store of the active process: it writes to the cache, and turns each write into a step for the journal.
 
 The journal would grow without end, so the store is copied into it from time to time, and the records before
-the previous copy are freed. The engine's thread copies a slice of rows between two batches. Each byte that it
-writes pays for copying two, so the copy cannot fall behind.
+the previous copy are freed. The engine's thread copies a slice of rows between two batches. For each byte
+that it writes, it copies two bytes, so the copy cannot fall behind.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ ENDS_COPY: Final = 2
 
 
 class Cache:
-    """Everything that the journal describes, as a process has it."""
+    """A process's local copy of everything that the journal holds: the store, its identity and the notes of
+    log time."""
 
     __slots__ = ("copy_bytes", "identity", "notes", "store", "written_bytes")
 
@@ -38,13 +39,13 @@ class Cache:
         self.identity = identity
         self.notes: Final = MemoryNotes()
         self.copy_bytes = 0
-        """The size of the last whole copy."""
+        """The size of the last complete copy of the store in the journal."""
         self.written_bytes = 0
-        """The bytes that have entered the journal since that copy ended."""
+        """The bytes that were written to the journal since the last copy of the store was completed."""
 
 
 class Message:
-    """Encoded steps that enter the journal together."""
+    """A group of encoded store changes (steps) that are written to the journal together."""
 
     __slots__ = ("begins_copy", "ends_copy", "steps")
 
@@ -55,18 +56,21 @@ class Message:
 
 
 class ShippingStore:
-    """See :class:`quorate.shards.replica.interfaces.store.Store`. While a node runs, the thread that appends
-    may only call :meth:`take`."""
+    """A store that writes to the local cache, and queues each write as a step for the journal. Implements
+    :class:`quorate.shards.replica.interfaces.store.Store`. While a node runs, the thread that appends to the
+    journal may only call :meth:`take`."""
 
     def __init__(self, cache: Cache, turn_bytes: int, slice_bytes: int = SLICE_BYTES) -> None:
-        """A copy begins when the writes since the last one exceed both its size and ``turn_bytes``."""
+        """A new copy of the store into the journal begins when the writes since the last copy exceed both
+        that copy's size and ``turn_bytes``."""
         self.cache: Final = cache
         self._store: Final = cache.store
         self._turn_bytes: Final = turn_bytes
         self._slice_bytes: Final = slice_bytes
         self._pending: Final[deque[tuple[int, bytes]]] = deque()
         self._position: tuple[int, bytes] | None = None
-        """The family and the key at which the copy goes on; None between copies."""
+        """The column family and key at which the copy of the store continues; None if no copy is in
+        progress."""
         self._credit = 0
         self._copied = 0
         self._log_times: Final[LogTimes] = LogTimes(_ShippedNotes(self), cache.identity.store_id)
@@ -74,8 +78,8 @@ class ShippingStore:
     # --- Steps --------------------------------------------------------------------------------------
 
     def take(self) -> list[Message]:
-        """Takes the steps so far. A copy begins with a message of its own, so that a replay can begin
-        there."""
+        """Removes the pending steps (store changes), and returns them grouped into messages. A copy of the
+        store starts a new message, so that a replay can begin there."""
         messages: list[Message] = []
         for _ in range(len(self._pending)):
             mark, step = self._pending.popleft()
@@ -87,7 +91,8 @@ class ShippingStore:
         return messages
 
     def ship(self, step: object, credit: int = 0) -> None:
-        """Adds a step that the cache has taken, and copies as many rows as it pays for, plus ``credit``."""
+        """Queues a change that was written to the cache, for the journal. Starts a copy of the store if one
+        is due. During a copy, also copies rows in proportion to the change's size, plus ``credit`` bytes."""
         size = self._add(step) + RECORD_BYTES
         cache = self.cache
         cache.written_bytes += size
@@ -100,7 +105,7 @@ class ShippingStore:
             pass
 
     def resign(self) -> None:
-        """Adds the last step of this writer."""
+        """Queues the final step, which tells standbys that this writer has stopped."""
         self._add(steps.Resigned())
 
     def raise_level(self, level: int) -> None:
@@ -117,7 +122,8 @@ class ShippingStore:
         self._copied += self._add(steps.Note(0, bytes(self.cache.notes.data)))
 
     def copy_slice(self) -> bool:
-        """Copies the next rows. Returns whether the copy goes on."""
+        """Copies the next slice of the store's rows into the journal. Returns whether rows remain to be
+        copied."""
         if self._position is None:
             return False
         family, start = self._position
@@ -138,7 +144,8 @@ class ShippingStore:
             return True
         self._add(steps.Copied(self._copied), ENDS_COPY)
         cache = self.cache
-        # The journal keeps the previous copy until the next one is whole. After a large deletion, hurry.
+        # The journal keeps the previous copy until the next one is whole. So if the store has shrunk a lot,
+        # start the next copy at once.
         has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
         cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
         self._position, cache.copy_bytes = None, self._copied
@@ -150,8 +157,9 @@ class ShippingStore:
         return len(data)
 
     def noted(self, at: int, data: bytes) -> None:
-        """Ships a note of log time. A node notes the time several times a second, even when idle. That shows
-        standbys that its engine runs, and lets a copy go on without writes."""
+        """Writes a note of the current log time to the cache, and queues it for the journal. A node writes
+        such notes several times a second, even when idle. They show standbys that its engine runs, and let a
+        copy of the store progress without other writes."""
         self.cache.notes.write(at, data)
         self.ship(steps.Note(at, data), 0 if at else self._slice_bytes)
 
@@ -199,7 +207,8 @@ class ShippingStore:
 
 
 class _ShippedNotes:
-    """See :class:`quorate.shards.storage.store.log_times.Notes`."""
+    """Stores the notes of log time in the cache and the journal. Implements
+    :class:`quorate.shards.storage.store.log_times.Notes`."""
 
     __slots__ = ("_store",)
 

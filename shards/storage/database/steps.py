@@ -2,8 +2,8 @@
 
 A *step* is one change of the store. The steps of one sync make a *message*: a MessagePack array, followed by
 its CRC-32C. A message is cut into the bodies of one or more records, so that even a large one shows standbys
-that its writer lives. Each body begins with a byte that says whether the message goes on. A message counts
-only once it is whole. A record with an empty body belongs to no message.
+that its writer is alive. Each body begins with a byte that says whether the message continues. A message
+counts only once it is whole. A record with an empty body belongs to no message.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from quorate.shards.replica.messages.checksum import crc32c
 from quorate.shards.storage.database.journal import Incompatible
 
 NODE_NAME: Final = "database"
-"""The name of the node that the processes run in turn."""
+"""The name of the cluster's single node, which the active process runs."""
 BODY_BYTES: Final = 1 << 20
 RECORD_BYTES: Final = 160
 """The size of a record in the database, without its body."""
 LAST: Final = b"\0"
 MORE: Final = b"\1"
 BATCH: Final = 0
-"""The tag of :class:`Batch`. The engine's thread encodes it as a tuple, which is faster."""
+"""The tag of :class:`Batch`. The engine's thread encodes a batch as a plain tuple, which is faster."""
 
 
 class Batch(msgspec.Struct, tag=BATCH, array_like=True):
@@ -36,35 +36,39 @@ class Batch(msgspec.Struct, tag=BATCH, array_like=True):
 
 
 class Note(msgspec.Struct, tag=1, array_like=True):
-    """Bytes of the notes of log time. Without them, times to live would begin anew at each takeover."""
+    """A write to the notes that record how far log time has advanced. Without them, TTLs would restart at
+    each takeover."""
 
     at: int
     data: bytes
 
 
 class Identity(msgspec.Struct, tag=2, array_like=True, frozen=True):
-    """The contents of a data directory's small files. Each copy begins with it."""
+    """The store's identity, which a data directory would keep in its small files. Each copy of the store in
+    the journal begins with this step."""
 
     store_id: bytes
     level: int
     admission: bytes | None = None
-    """None unless the cluster was restored from a backup."""
+    """The node's encoded admission record; None unless the cluster was restored from a backup."""
 
 
 class Copy(msgspec.Struct, tag=3, array_like=True):
-    """Rows as they are between two batches: family, key and value. Only a new cache needs them."""
+    """A slice of a copy of the store: rows as (column family, key, value), read between two batches. Only a
+    new cache needs them."""
 
     rows: list[tuple[int, bytes, bytes]]
 
 
 class Copied(msgspec.Struct, tag=4, array_like=True):
-    """Ends a copy of ``size`` bytes. A cache that has replayed all steps since its beginning is whole."""
+    """Marks the end of a copy of the store, of ``size`` bytes. A cache that has replayed all steps since the
+    copy began is complete."""
 
     size: int
 
 
 class Resigned(msgspec.Struct, tag=5, array_like=True):
-    """The writer has stopped, so a standby need not wait."""
+    """Marks that the writer has stopped, so that a standby can take over without waiting."""
 
 
 Step = Batch | Note | Identity | Copy | Copied | Resigned
@@ -73,7 +77,8 @@ _DECODER: Final = msgpack.Decoder(list[Step])
 
 
 def bodies_of(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[bytes]:
-    """The bodies of the records of a message with these encoded steps."""
+    """Joins encoded steps into a message with a checksum, and splits it into the bodies of journal
+    records."""
     message = b"".join([b"\xdd", len(steps).to_bytes(4, "big"), *steps])
     message += crc32c(message).to_bytes(4, "big")
     return [
@@ -83,7 +88,8 @@ def bodies_of(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[byte
 
 
 def steps_of(bodies: Sequence[bytes], seq: int) -> list[Step]:
-    """The steps of the message that ends in record ``seq``. Raises :class:`Incompatible`."""
+    """Joins the record bodies of a message, and decodes its steps. ``seq`` is the message's last record, for
+    error messages. Raises :class:`Incompatible` if the checksum or the decoding fails."""
     whole = b"".join([body[1:] for body in bodies])
     message = whole[:-4]
     if crc32c(message).to_bytes(4, "big") != whole[-4:]:

@@ -1,7 +1,7 @@
-"""The URL of a database, and all that a message may show of it.
+"""Parses the database's URL, and decides which parts of it messages may show.
 
 A misspelt URL puts its password into another part. So messages show only the hosts, the ports and the name of
-the database, and only if these look as such names do.
+the database, and only if these look like valid names.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _PATH: Final = re.compile(r"@?[\w./-]*")
 _PARAMETER: Final = re.compile(r"[?&;,\s]\w+=|password=", re.IGNORECASE)
 _LOGIN: Final = re.compile(r"(\W|%26)password=|[?&;#](user|password)\b")
 _NAME_BYTES: Final = 63
-"""The server cuts longer names off, also in its messages."""
+"""PostgreSQL truncates names to this many bytes, in its error messages too."""
 _VARIABLES: Final = {
     "host": "PGHOST",
     "hostaddr": "PGHOSTADDR",
@@ -40,13 +40,14 @@ class BadUrl(Exception):
 
 
 def parse_url(url: str) -> dict[str, str]:
-    """The parameters in a URL, or in a list like ``host=db dbname=app``. Raises :class:`BadUrl`."""
+    """Parses a connection URL, or a list like ``host=db dbname=app``, into its parameters. Raises
+    :class:`BadUrl` if it is invalid."""
     url = re.sub(r"(?i)^(jdbc:)?postgres(ql)?(\+\w+)?://", "postgresql://", url.strip())
     try:
         found = {name: str(value) for name, value in conninfo_to_dict(url).items()}
     except (psycopg.Error, ValueError) as error:
         raise BadUrl(_unparsed(url, str(error))) from None
-    # libpq takes all before the first @ for the user and the password, unless a / comes first.
+    # libpq treats everything before the first @ as the user and the password, unless a / comes first.
     parts = re.match(r"postgresql://(?:([^@/]*)@)?([^?]*)", url)
     if parts and "@" in parts[2]:
         raise BadUrl(f"the URL has an @ behind its host; {_ESCAPE}")
@@ -58,7 +59,7 @@ def parse_url(url: str) -> dict[str, str]:
     name = found.get("dbname", "")
     if _PARAMETER.search(name):
         raise BadUrl(f"the URL has parameters in its database's name; {_SEPARATORS}")
-    if re.search(r"\d\W+\d+/|:\d+\W", name):  # The host's place then has a part of the password.
+    if re.search(r"\d\W+\d+/|:\d+\W", name):  # A part of the password was then parsed as the host.
         raise BadUrl(f"the URL has a host in its database's name; expected {_FORM}; {_ESCAPE}")
     if not all(map(_is_port, found.get("port", "").split(","))):
         raise BadUrl(f"the URL's port is not a number up to 65535; expected {_FORM}; {_ESCAPE}")
@@ -68,7 +69,8 @@ def parse_url(url: str) -> dict[str, str]:
 
 
 def _unparsed(url: str, said: str) -> str:
-    """libpq's error quotes a part of the URL, which may be a part of the password."""
+    """Returns a safe message for a URL that libpq cannot parse. libpq's own error is not shown, because it
+    quotes a part of the URL, which may contain the password."""
     unknown = re.match(r'invalid URI query parameter: "(\w+)"', said)
     names = [one.partition("=")[0] for one in url.partition("?")[2].split("&")]
     if not unknown or unknown[1] not in names:
@@ -92,12 +94,14 @@ def _is_host(text: str) -> bool:
 
 
 def setting(parameters: Mapping[str, str], name: str) -> str:
-    """A parameter that says where the database is, or else its variable."""
+    """Returns the connection parameter ``name``, or else the matching environment variable, such as
+    ``PGHOST``; empty if neither is set."""
     return parameters.get(name) or os.environ.get(_VARIABLES[name], "")
 
 
 def server_of(parameters: Mapping[str, str]) -> str:
-    """The hosts and ports, for messages."""
+    """Formats the hosts and ports for messages. Returns an ellipsis if they look malformed, since they may
+    then contain a password."""
     hosts = setting(parameters, "host") or setting(parameters, "hostaddr")
     ports = setting(parameters, "port")
     if not all(map(_is_host, hosts.split(","))) or not all(map(_is_port, ports.split(","))):
@@ -109,14 +113,16 @@ def server_of(parameters: Mapping[str, str]) -> str:
 
 
 def place_of(parameters: Mapping[str, str]) -> str:
-    """The same with the database."""
+    """Formats the hosts, ports and database name for messages. Parts that look malformed are replaced by an
+    ellipsis."""
     name = setting(parameters, "dbname")
     return f"{server_of(parameters)}{name and '/'}{name if _NAME.fullmatch(name) else '…'}"
 
 
 def without_secrets(said: str, parameters: Mapping[str, str]) -> str:
-    """The error of a failed connection, without what may be a password: the user, and each unusual value.
-    Nothing quotes the parameter ``password`` itself, and hiding it in other words would show it."""
+    """Returns a connection error's text with possible passwords redacted: the user name, and each unusual
+    parameter value. The parameter ``password`` itself is not redacted: no error quotes it, and redacting
+    ordinary words that match it would reveal it."""
     shown = set(re.findall(r"[\w.-]+", place_of(parameters)))
     hidden: set[str] = set()
     for name, value in parameters.items():

@@ -14,11 +14,11 @@ from quorate.shards.storage.database.steps import BODY_BYTES, bodies_of
 
 
 class Deposed(Exception):
-    """The writer cannot go on. The message says why."""
+    """Raised when this process can no longer be the journal's writer. The message says why."""
 
 
 class Writer:
-    """The one process that appends, from its takeover on."""
+    """Appends records to the journal for the active process, from its takeover on."""
 
     def __init__(
         self,
@@ -28,7 +28,8 @@ class Writer:
         timeline: int,
         body_bytes: int = BODY_BYTES,
     ) -> None:
-        """``takeover``: its first record, which is committed behind the last of ``kept``, on ``timeline``."""
+        """``takeover`` is this writer's first record. It is already committed on ``timeline``, directly after
+        the last record in ``kept``."""
         self._journal: Final = journal
         self._body_bytes: Final = body_bytes
         self.timeline = timeline
@@ -38,20 +39,20 @@ class Writer:
         self._last = takeover
         """The last record that was added."""
         self._began = 0
-        """The record with which the last copy began."""
+        """The sequence number of the record with which the last copy of the store began."""
         self._kept: Final = kept
-        """The records up to ``acknowledged``."""
+        """The latest records, up to ``acknowledged``, kept for resending after a failover."""
         kept.add(takeover)
         self._unsent: Final[deque[Record]] = deque()
         """Records that are not acknowledged. The first may have been sent."""
 
     @property
     def has_unsent(self) -> bool:
-        """Whether :meth:`flush` has something to do."""
+        """Whether any added records are not yet acknowledged by the database."""
         return bool(self._unsent)
 
     def add(self, messages: Iterable[Message]) -> None:
-        """Turns messages into records."""
+        """Splits messages into records, and queues them for the journal."""
         for message in messages:
             bodies = bodies_of(message.steps, self._body_bytes)
             if message.begins_copy:
@@ -61,7 +62,7 @@ class Writer:
                 self._add(body, self._began if is_whole else self._last.base, message.begins_copy and not at)
 
     def add_empty(self) -> None:
-        """Adds a record that only shows that this writer lives."""
+        """Queues an empty record, as a heartbeat that shows that this writer is alive."""
         self._add(b"", self._last.base, False)
 
     def finish(self, cluster: bytes) -> None:
@@ -80,7 +81,8 @@ class Writer:
             await self.send()
 
     async def send(self) -> None:
-        """The same for the next record."""
+        """Commits only the next queued record. After a :class:`JournalError`, call :meth:`repair` and then
+        :meth:`confirm` instead."""
         await self._journal.append(self._unsent[0], self._last.writer, self.timeline)
         self._acknowledge()
 
@@ -104,8 +106,8 @@ class Writer:
                 "then restart this process"
             )
         if state.timeline == self.timeline and head.seq < self.acknowledged.seq:
-            # Two replicas of one server get the same timeline when each is promoted. If this writer went on
-            # at both, a standby would take over at the one that it has left.
+            # Two replicas of one server get the same timeline when each is promoted. If this writer continued
+            # on both, a standby would take over at the one that it has left.
             self._journal.seek(self.timeline)
             raise JournalError(
                 f"the server lacks writes that were acknowledged on its timeline {self.timeline}, so it may "
@@ -124,8 +126,8 @@ class Writer:
         return max(0, self.acknowledged.seq - head.seq)
 
     async def confirm(self, timeline: int) -> None:
-        """After :meth:`repair`: commits a new record, which proves that all before it are durable, and says
-        that the journal is whole on ``timeline``. Raises :class:`JournalError`."""
+        """Commits a new record, which proves that all earlier records are durable, and marks the journal as
+        complete on ``timeline``. Call it after :meth:`repair`. Raises :class:`JournalError`."""
         if timeline != self.timeline:
             # Binds the writer to this server before any record lets a standby take over here. The answer to
             # that record may be lost, and the next connection may lead to another server on this timeline.

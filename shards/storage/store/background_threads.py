@@ -4,8 +4,9 @@ In a process of its own, a node runs compactions with a lower priority than call
 
 A forked child process has none of these threads, but RocksDB believes that they still run there, and would
 wait for them forever. So they end before a fork, and start again in the parent; this takes about a
-millisecond. While a store is open they must go on, and a child that is forked then cannot open a store.
-RocksDB would also join the missing threads when that child exits, and crash it: see :func:`_exit_early`.
+millisecond. While a store is open they must keep running, and a child that is forked then cannot open a
+store. RocksDB would also join the missing threads when that child exits, and crash it: see
+:func:`_exit_early`.
 """
 
 from __future__ import annotations
@@ -105,8 +106,8 @@ class BackgroundThreads:
             self._is_safe = _CAN_SEE_THREADS and self._end()
 
     def _end(self) -> bool:
-        """Ends the threads; returns whether they ended in time. RocksDB has no call that waits for the
-        threads of its pools, so this looks at the process's list of threads until they are gone."""
+        """Stops RocksDB's background threads, and returns whether they exited in time. RocksDB has no call
+        that waits for its thread pools, so this polls the process's list of threads until they are gone."""
         self._resize(dict.fromkeys(self._ended, 0))
         deadline = time.monotonic() + _END_S
         while _running():
@@ -158,13 +159,13 @@ def _exit_early() -> None:
     exit handlers, and flushed its files. It works only with glibc, which alone passes the exit code to a
     handler.
     """
-    if hasattr(_LIBC, "on_exit"):  # The last handler runs first.
+    if hasattr(_LIBC, "on_exit"):  # Exit handlers run in reverse order, so fflush runs before _exit.
         _LIBC.on_exit(_LIBC["_exit"], None)
         _LIBC["__cxa_atexit"](_LIBC.fflush, None, None)
 
 
 def _running() -> Counter[str]:
-    """How many threads each of RocksDB's pools has."""
+    """Returns the number of running threads in each of RocksDB's pools."""
     by_pool: Counter[str] = Counter()
     for task in _TASKS.iterdir() if _CAN_SEE_THREADS else ():
         with suppress(FileNotFoundError, ProcessLookupError):  # The thread has just ended.

@@ -73,7 +73,7 @@ class RocksBatch:
         forms: (``STATE_RANGE``, first key, end) deletes a range of the state, without its end, and
         (``STATE``, prefix, mapping) writes many rows whose keys share a prefix."""
         self.ranges: list[tuple[int, bytes, bytes]] = []
-        """Ranges to delete: column family, first key, end (which stays)."""
+        """The key ranges to delete, as (column family, first key, exclusive end key)."""
         self.appends: list[Append] = []
         self.cuts: list[Cut] = []
         self.destroyed: list[GroupId] = []

@@ -41,12 +41,14 @@ class DirectoryLock:
         close_in_children(self._close)
 
     def release(self) -> None:
-        """Lets another process lock the directory. Does nothing the second time."""
+        """Releases the lock, so that another process can lock the directory. Does nothing if it is released
+        already."""
         keep_in_children(self._close)
         if self._descriptor is not None:
             if self._before_release is not None:
                 self._before_release()
-            # Closing alone may not unlock: a program that another thread starts just now may share the file.
+            # Unlock explicitly. Closing alone may not release the lock, because a subprocess that another
+            # thread is just starting may share the file.
             fcntl.flock(self._descriptor, fcntl.LOCK_UN)
             self._close()
 
@@ -72,14 +74,15 @@ def _lock(path: Path, *, again: bool = True) -> int:
         os.close(descriptor)
         raise
     holder = _holder(path, int(locked_by) if locked_by.isdigit() else None)
-    if holder is None and again:  # The holder has just ended, or was a forked child that has closed the file.
+    # No holder was found: it has just exited, or was a forked child that has closed the file. Retry once.
+    if holder is None and again:
         return _lock(path, again=False)
     raise AlreadyLocked(holder)
 
 
 def _holder(path: Path, locked_by: int | None) -> int | None:
-    """Pid of the process that holds the lock on ``path``: the one that locked it, else one that has the file
-    open."""
+    """Returns the pid of the process that holds the lock on ``path``: ``locked_by``, the pid in the lock
+    file, or else any process that has the file open. Returns None if no such process is visible."""
     if not _PROCESSES.is_dir():
         return locked_by
     own = os.path.realpath(path)

@@ -17,8 +17,8 @@ from pathlib import Path
 
 
 def open_to_write(path: Path, flags: int = os.O_WRONLY | os.O_TRUNC) -> int:
-    """Opens a file, and creates it (mode 0600) if there is none. As root in another user's folder, follows no
-    link, hard or symbolic. Raises ``OSError``."""
+    """Opens a file, and creates it (mode 0600) if there is none. When root opens a file in another user's
+    folder, hard and symbolic links are refused. Raises ``OSError``."""
     flags |= os.O_CREAT | os.O_CLOEXEC
     if not _is_foreign(path.parent):
         return os.open(path, flags, 0o600)
@@ -68,11 +68,11 @@ def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
 
 
 def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
-    """If this process runs as root, makes the folder's owner the owner of the entries whose names ``is_used``
-    accepts. That user could not open them otherwise."""
+    """If this process runs as root, transfers ownership of the entries whose names ``is_used`` accepts to the
+    folder's owner. That user could not open them otherwise."""
     if os.geteuid() != 0:
         return
-    with suppress(OSError):  # The folder may have been set aside.
+    with suppress(OSError):  # The folder may have been renamed meanwhile.
         opened = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             owner = os.fstat(opened)
@@ -86,7 +86,7 @@ def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
 def _give(folder: int, name: str, owner: os.stat_result) -> None:
     """Changes the owner of the entry ``name`` in the open ``folder``, and of everything below it, from root
     to ``owner``. Follows no link, hard or symbolic."""
-    # Some file systems refuse root. The node then names the file that it cannot open.
+    # Some file systems do not let root change owners. The node later reports the file that it cannot open.
     with suppress(OSError):
         entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
         try:

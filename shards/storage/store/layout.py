@@ -124,7 +124,8 @@ def state_prefix(group: GroupId, epoch: int) -> bytes:
 
 
 def state_end(group: GroupId, epoch: int) -> bytes:
-    """The first key after those with the prefix :func:`state_prefix`."""
+    """Returns the exclusive upper bound of the keys in one copy of a group's state: the first key after all
+    keys that begin with :func:`state_prefix`."""
     return struct.pack(">Q", (group << 32 | epoch) + 1)
 
 

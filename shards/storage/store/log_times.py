@@ -1,10 +1,10 @@
 """Saves each group's log time for the next start of the node.
 
-A quiesced group logs nothing, so its log has only the time of its last entry. Without more information, times
-to live would begin anew whenever all nodes restart. So a node saves a *note* with the log time of each group
-that has quiesced or was written. Several times a second it also saves its total running time over all its
-starts. After a start, a group's log time is the noted time plus the node's running time since that note. It
-runs late by the time for which the node was down, and never early.
+A quiesced group logs nothing, so its log has only the time of its last entry. Without more information, TTLs
+would restart whenever all nodes restart. So a node saves a *note* with the log time of each group that has
+quiesced or was written. Several times a second it also saves its total running time over all its starts.
+After a start, a group's log time is the noted time plus the node's running time since that note. It lags by
+the time for which the node was down, and never runs ahead.
 
 A note is valid as long as the group's last entry that carries a time is the same, since later deadlines would
 be in later entries. Notes are never synced. They outlive the process, however it ends. After a power failure
@@ -35,10 +35,10 @@ class Notes(Protocol):
     times."""
 
     def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at the offset ``at``, or fewer if the data ends before that."""
+        """Reads ``size`` bytes at ``at``, or fewer if the data ends before that."""
 
     def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at the offset ``at``. It must be quick, and may fail silently if the disk is
+        """Writes ``data`` at ``at``. It must be quick, and may fail silently if the disk is
         full."""
 
 
@@ -52,11 +52,11 @@ class MemoryNotes:
         self.data: Final = bytearray()
 
     def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at the offset ``at``, or fewer if the data ends before that."""
+        """Reads ``size`` bytes at ``at``, or fewer if the data ends before that."""
         return bytes(self.data[at : at + size])
 
     def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at the offset ``at``, and fills any gap before it with zeros."""
+        """Writes ``data`` at ``at``, and fills any gap before it with zeros."""
         self.data.extend(bytes(max(0, at - len(self.data))))
         self.data[at : at + len(data)] = data
 
@@ -85,7 +85,7 @@ class LogTimes:
         self._known: dict[GroupId, _Note | None] = {}
         own = self._read(0)
         self._ran_ms = 0 if own is None else own.ran_ms
-        """How long the node had run at ``_since_ms``."""
+        """The node's total running time over all its starts, as of ``_since_ms``."""
         self._since_ms: int | None = None
         self._saved_ms = 0
 

@@ -27,7 +27,7 @@ class NotesFile:
             raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
 
     def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at the offset ``at``, or fewer at the end of the file. Raises
+        """Reads ``size`` bytes at ``at``, or fewer at the end of the file. Raises
         :class:`StoreFailed`."""
         try:
             return os.pread(self._descriptor, size, at)
@@ -35,7 +35,7 @@ class NotesFile:
             raise StoreFailed(f"cannot read the notes of log time: {error.strerror}") from error
 
     def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at the offset ``at``; does nothing while the disk is full. Raises
+        """Writes ``data`` at ``at``; does nothing while the disk is full. Raises
         :class:`StoreFailed`."""
         try:
             os.pwrite(self._descriptor, data, at)

@@ -1,4 +1,4 @@
-"""Tells the files that a node creates in its data directory from an operator's files."""
+"""Distinguishes the files that a node creates in its data directory from an operator's files."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ REFILL_S: Final = 0.001
 
 class WritePacer:
     """Tracks how many bytes RocksDB's write throttle would accept now. The estimate is never higher than
-    RocksDB's own figure."""
+    RocksDB's own value."""
 
     __slots__ = ("_charge", "_clock", "_credit", "_is_slowed", "_rate", "_refill_at")
 

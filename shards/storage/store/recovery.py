@@ -38,13 +38,15 @@ def prepare(directory: StoreDirectory) -> bool:
             is_member = directory.founding is not None or directory.admission is not None
             if is_member and (directory.database / "CURRENT").exists():
                 raise StoreDamaged(directory.mark_damaged("its file `store` is older than its database"))
-            # A crash may have interrupted its creation, before the store was used. Start again.
+            # A crash may have interrupted the database's creation, before the store was used. Create it
+            # again.
             shutil.rmtree(directory.database, ignore_errors=True)
             directory.database.mkdir(mode=0o700)
             return False
         if not (directory.database / "CURRENT").exists():
             raise StoreDamaged(directory.mark_damaged("its database is gone"))
-        # rocksdict keeps a file of its own there. It does not sync the file, and fails if a crash has cut it.
+        # rocksdict keeps its own config file in the database directory. It does not sync that file, and fails
+        # if a crash has truncated it.
         (directory.database / _BINDING_FILE).unlink(missing_ok=True)
     except OSError as error:
         raise StoreFailed(f"cannot read the store in {directory.path}: {error.strerror}") from error

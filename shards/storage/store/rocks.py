@@ -107,7 +107,7 @@ class StoreSettings:
     """Sizes and limits of the store, in bytes."""
 
     cache_bytes: int = 16 * _MIB
-    """Cache for blocks of tables, indexes and filters included."""
+    """The size of RocksDB's block cache, which also holds indexes and filters."""
     write_buffer_bytes: int = 16 * _MIB
     """Size of a write buffer. The log and the state have up to three each while the disk is behind."""
     wal_bytes_max: int = 64 * _MIB
@@ -174,7 +174,7 @@ class RocksStore:
         settings = settings or StoreSettings()
         _THREADS.opening(directory.database)
         if settings.owns_process:
-            # One of the jobs is left for flushes.
+            # One of the background jobs is reserved for flushes.
             _THREADS.lower_priority(max(1, settings.background_jobs - 1))
         try:
             return cls._open(directory, settings)
@@ -273,7 +273,7 @@ class RocksStore:
         return self._last_round
 
     def batch(self, round_number: int) -> Batch:
-        """An empty batch for a round."""
+        """Returns an empty write batch for the engine round ``round_number``."""
         return RocksBatch(round_number)
 
     def write(self, batch: Batch) -> bool:
@@ -480,7 +480,7 @@ class RocksStore:
 
     def close(self) -> None:
         """Syncs and closes the database. The directory stays locked. No other thread may use the store now,
-        and all cursors fail from here on. Does nothing the second time.
+        and all cursors fail from here on. Does nothing if the store is closed already.
 
         Raises :class:`StoreFailed` if the database cannot be synced or closed, and :class:`StoreDamaged` if
         RocksDB has found its files damaged, for instance in a compaction."""
@@ -573,7 +573,8 @@ class _Compactor:
         options = CompactOptions()
         # Otherwise a table may just move to the last level, with its tombstones.
         options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
-        self._families[family].compact_range(span.begin, span.end, options)  # It reports no errors.
+        # This call does not report errors.
+        self._families[family].compact_range(span.begin, span.end, options)
         return not before or not before.issubset(self.tables(family))
 
     def cancel(self) -> None:
@@ -597,8 +598,8 @@ def _table_file(file: Mapping[str, Any]) -> TableFile:
 
 
 def _family_of(table: TableFile) -> int:
-    """Tells which column family a table file belongs to, from the length of its first key. rocksdict lists
-    the tables of all families together."""
+    """Determines which column family a table file belongs to, from the length of its first key. rocksdict
+    lists the tables of all families together."""
     if len(table.first) < STATE_PREFIX.size:
         return META
     return LOG if len(table.first) == LOG_KEY.size else STATE
@@ -659,7 +660,7 @@ def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, i
     _set_family(options, cache, 64 << 10, settings, reserve)  # The default column family has no rows.
     options.create_if_missing(is_new)
     options.create_missing_column_families(is_new)
-    # The log was checked before, so any fault that is still there must stop the opening.
+    # The write-ahead log was already checked and repaired, so any remaining fault must make the open fail.
     options.set_wal_recovery_mode(DBRecoveryMode.absolute_consistency())
     options.set_paranoid_checks(True)
     options.set_max_total_wal_size(_fitted(settings.wal_bytes_max, settings, reserve))
@@ -693,10 +694,11 @@ def _block_cache(size: int) -> Cache:
 
 
 def _fitted(size: int, settings: StoreSettings, reserve: int) -> int:
-    """Shrinks a buffer or file size in proportion to a small disk's reserve. The flushes and compactions that
-    are due when the node stops taking data must fit into the reserve, or RocksDB stops all writes."""
+    """Shrinks a buffer or file size in proportion to a small disk's reserve, the space that the node keeps
+    free. The flushes and compactions that are pending when the node stops accepting data must fit into the
+    reserve, or RocksDB stops all writes."""
     if settings.is_offline:
-        return size  # A command keeps no reserve, and fails on a full disk.
+        return size  # An offline command keeps no disk reserve, and simply fails on a full disk.
     return max(min(size, _MIB), size * reserve // RESERVE_BYTES_MAX)
 
 
@@ -707,7 +709,8 @@ def _bound_open_files(options: Options) -> None:
     left = math.inf if limit == resource.RLIM_INFINITY else limit - len(os.listdir("/dev/fd"))
     most = int(min(OPEN_TABLES_MAX, max(0, left // 2)))
     options.set_max_open_files(most)
-    # Each part of the cache of open tables keeps at least one, so 64 parts, as by default, could keep more.
+    # Each shard of the table cache keeps at least one file open, so the default of 64 shards could exceed the
+    # limit.
     options.set_table_cache_num_shard_bits(min(6, max(1, most // 16).bit_length() - 1))
     options.set_max_file_opening_threads(1)
 
@@ -720,8 +723,8 @@ def _set_family(
     tables.set_cache_index_and_filter_blocks(True)
     tables.set_pin_l0_filter_and_index_blocks_in_cache(True)
     tables.set_bloom_filter(10, False)
-    # Index and filters in blocks of their own: a whole filter for each of many tables would push all others
-    # out of the cache, and each read would load one again.
+    # Partition indexes and filters into small blocks. A whole filter for each of many tables would push all
+    # other blocks out of the cache, and each read would have to load a filter again.
     tables.set_index_type(BlockBasedIndexType.two_level_index_search())
     tables.set_partition_filters(True)
     tables.set_pin_top_level_index_and_filter(True)
@@ -731,9 +734,9 @@ def _set_family(
     options.set_max_write_buffer_number(3)
     table_bytes = _fitted(TABLE_BYTES, settings, reserve)
     options.set_target_file_size_base(table_bytes)
-    # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite.
-    # But each must fit into the disk's reserve. After one has run out of space, RocksDB refuses all that are
-    # as large, even if they would only drop removed rows.
+    # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite. But each
+    # must fit into the disk's reserve. After a compaction has run out of space, RocksDB refuses all
+    # compactions of that size, even if they would only drop removed rows.
     options.set_level_zero_file_num_compaction_trigger(max(2, reserve // 2 // table_bytes))
     options.set_max_bytes_for_level_base(max(table_bytes, reserve // 4))
     options.set_max_compaction_bytes(max(2 * table_bytes, reserve // 2))

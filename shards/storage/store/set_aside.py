@@ -1,7 +1,8 @@
-"""Sets stores aside that no node can use, but that may have the last copy of a group, and deletes others.
+"""Sets aside stores that no node can use but that may hold the last copy of a group, and deletes other
+unusable stores.
 
-What is set aside stays in the data directory, because that is often a file system of its own. Only an
-operator deletes it.
+A store that is set aside stays in the data directory, because that directory is often a separate file system.
+Only an operator deletes such a store.
 """
 
 from __future__ import annotations
@@ -56,8 +57,8 @@ def remove_if_empty(directory: Path) -> None:
 
 
 def stores_set_aside(data: Path) -> list[Path]:
-    """Returns the ``set-aside*`` subdirectories of a data directory that keep unusable stores. Those that
-    keep an operator's files are left out."""
+    """Returns the ``set-aside*`` subdirectories of a data directory that keep unusable stores. Subdirectories
+    with an operator's files are left out."""
     return sorted(path for path in data.glob(f"{ASIDE}*") if not path.name.endswith("-files"))
 
 
@@ -106,7 +107,7 @@ def set_further_aside(path: Path) -> bool:
 
 
 def _unused(data: Path, suffix: str) -> Path:
-    number = 1  # No endless generator expression: mypyc would turn it into a list.
+    number = 1  # A loop, because mypyc would turn an endless generator expression into a list.
     while os.path.lexists(path := data / f"{ASIDE}-{number}{suffix}"):
         number += 1
     return path

@@ -1,7 +1,7 @@
 """Small files that are written atomically.
 
-Each has one line of JSON, and its CRC-32C in hexadecimal on the next line: readable, and a flipped bit is
-noticed.
+Each file has one line of JSON, and that line's CRC-32C in hexadecimal on the next line. So people can read
+it, and a flipped bit is detected.
 """
 
 from __future__ import annotations

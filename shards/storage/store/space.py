@@ -1,8 +1,9 @@
 """Watches the free space of the disk, so that the store never finds it full.
 
-RocksDB cannot go on after a write to its log has failed. So the store asks here before each write, and waits
-while there is no room. A ballast file reserves some space: another program may fill the disk at once, and the
-node then deletes the file, to have room for the little that it must write while it takes no new data.
+RocksDB cannot continue after a write to its log has failed. So the store checks the free space before each
+write, and waits while there is no room. A ballast file reserves some space: another program may fill the disk
+at once, and the node then deletes the file, to have room for the little that it must write while it takes no
+new data.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ def directory_bytes(directory: Path) -> int:
             try:
                 total += os.lstat(os.path.join(folder, name)).st_size
             except FileNotFoundError:
-                continue  # The store has just deleted it.
+                continue  # The store has just deleted this file.
     return total
 
 
@@ -95,7 +96,8 @@ class DiskSpace:
         self.table_bytes = 0
         """The size of the store's tables, which the store updates."""
         self.is_wanted = False
-        """Set while copies lack room, so that the store frees the space of removed rows sooner."""
+        """True while a snapshot or slot move is waiting for disk space on this node, so that the store frees
+        the space of deleted rows sooner."""
         self.gives_up = False
         """Set when the node stops, so that :meth:`wait_for_room` stops waiting."""
         self._measure: Final = measure
@@ -158,8 +160,8 @@ class DiskSpace:
 
     @property
     def spare(self) -> int:
-        """The free space at the last check that data may take: neither the reserve, nor that of a ballast
-        file which is still to be created."""
+        """The free bytes, as of the last check, that data may use. This excludes the reserve, and the space
+        for a ballast file that has yet to be created."""
         is_due = self.keeps and not self._file.exists()
         return self.free - self.reserve - (self.reserve // _KEPT_DIVISOR if is_due else 0)
 

@@ -1,4 +1,4 @@
-"""Writes the engine's batches to the store, one a round and in order, and tracks what waits for each sync.
+"""Writes the engine's batches to the store, one per round and in order, and tracks what waits for each sync.
 
 A batch that the store refuses for now is repeated before any later one. Meanwhile the engine applies nothing
 and answers no reads, since both would miss the batch's rows.
@@ -24,7 +24,7 @@ class StoreWriter:
         self._written = store.last_round
         """The last batch that the store has accepted. Invariants: ``_synced <= _written < _next`` and
         ``_requested <= _written``."""
-        # What an earlier process wrote may not be durable yet.
+        # Start at -1, because batches that an earlier process wrote may not be durable yet.
         self._requested = -1
         self._synced = -1
         self._refused: deque[tuple[int, Batch]] = deque()

@@ -1,11 +1,11 @@
 """The sync thread: it makes written rounds durable.
 
-A sync takes hundreds of microseconds, in which the event loop can work on; a sync from a thread of its own
-costs the loop about ten microseconds. All rounds that are written during a sync share the next one.
+A sync takes hundreds of microseconds, during which the event loop can keep working; a sync from a thread of
+its own costs the loop about ten microseconds. All rounds that are written during a sync share the next one.
 
-Python runs one thread at a time, and compiled code keeps the interpreter until its next system call. If the
-loop went on to apply entries for half a millisecond, the sync would begin that much later. So the loop can
-wait until the sync thread has entered its system call, see :meth:`SyncRequests.begin`.
+Python runs one thread at a time, and compiled code holds the GIL until its next system call. If the loop
+continued to apply entries for half a millisecond, the sync would begin that much later. So the loop can wait
+until the sync thread has entered its system call, see :meth:`SyncRequests.begin`.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from quorate.shards.storage.store.rocks import StoredTables, reading_tables
 from quorate.shards.storage.store.wal import check_wal, wal_files
 
 _ROWS_A_STEP: Final = 1000
-"""Rows between two reports of progress."""
+"""The number of rows that are read between two progress reports."""
 
 
 class Part(NamedTuple):

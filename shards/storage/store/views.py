@@ -90,15 +90,16 @@ class GroupSnapshot:
 def between(
     cursor_before: Callable[[bytes], Cursor], begin: bytes, stop: bytes, cut: int, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Rows with ``begin <= key < stop``, without the first ``cut`` bytes of each key. ``cursor_before``
-    returns a cursor for keys before its argument."""
+    """Returns an iterator over the rows with ``begin <= key < stop``, without the first ``cut`` bytes of each
+    key. ``cursor_before`` returns a cursor for keys before its argument."""
     if begin >= stop:
         return iter(())
     return (backward if reverse else forward)(cursor_before(stop), begin, stop, cut)
 
 
 def forward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
-    """Rows with ``begin <= key < stop``, without the first ``cut`` bytes of each key."""
+    """Yields the rows with ``begin <= key < stop`` in ascending order, without the first ``cut`` bytes of
+    each key."""
     this_scan = object()
     try:
         cursor.iterator.seek(begin)
@@ -159,11 +160,11 @@ class LogEnds(NamedTuple):
     entry."""
 
     base: Index
-    """The last entry that was cut from the log; 0 if none was. The log has exactly the entries with
-    ``base < index <= last``, and ``base <= applied index <= last``."""
+    """The index of the last entry that compaction deleted from the log; 0 if there is none. The log has
+    exactly the entries with ``base < index <= last``, and ``base <= applied index <= last``."""
     base_term: Term
     last: Index
-    """The last entry; equal to ``base`` if the log is empty."""
+    """The index of the last entry; equal to ``base`` if the log is empty."""
     last_term: Term
 
 
@@ -231,7 +232,7 @@ class GroupLog:
         return entries
 
     def wrote(self, last: Entry) -> None:
-        """Records that a batch was written after which ``last`` is the log's last entry."""
+        """Updates the log's cached end after a batch was written. ``last`` is now the log's last entry."""
         self._last = last.index
         self._last_term = last.term
 

@@ -169,7 +169,7 @@ class _Check:
 
 def read_wal(data: bytes, log_number: int) -> Iterator[WalBatch | WalFault]:
     """Yields the intact write batches and the unreadable places of a write-ahead log file, in order. After an
-    unreadable place, reading goes on at the next complete record, even in the middle of a block."""
+    unreadable place, reading continues at the next complete record, even in the middle of a block."""
     parts: list[bytes] = []
     began = 0
     for kind, offset, end, payload in _records(data, log_number):
@@ -207,7 +207,7 @@ def _records(data: bytes, log_number: int) -> Iterator[tuple[int, int, int, byte
     while offset < size:
         room = BLOCK_BYTES - offset % BLOCK_BYTES
         if room < _HEADER_BYTES:
-            # The rest of a block that is too small for a header.
+            # The rest of this block is too small for a header, so it must be zero padding.
             if any(data[offset : offset + room]):
                 yield 0, offset, offset, b"the end of a block is not zero"
             offset += room
@@ -244,7 +244,7 @@ def _record_at(data: bytes, offset: int, log_number: int) -> tuple[int, int, byt
     if (rotated >> 17 | rotated << 15) & 0xFFFFFFFF != crc32c(data[offset + 6 : end]):
         return None
     if recyclable:
-        # The number of another log: a record from before the file was recycled.
+        # A record with another log's number dates from before the file was recycled.
         if int.from_bytes(data[offset + 7 : begin], "little") != log_number & 0xFFFFFFFF:
             return None
         kind -= _RECYCLABLE_MIN - _FULL

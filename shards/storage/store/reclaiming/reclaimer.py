@@ -1,6 +1,7 @@
-"""The thread that has RocksDB compact where rows were removed. ``removals.py`` decides where.
+"""The thread that makes RocksDB compact the key ranges in which rows were deleted. ``removals.py`` chooses
+the ranges.
 
-rocksdict releases the interpreter while it flushes or compacts, and the thread holds no lock meanwhile. So
+rocksdict releases the GIL while it flushes or compacts, and the thread holds no lock meanwhile. So
 the engine never waits for this thread, even if the disk's syncs hang.
 """
 
@@ -79,7 +80,7 @@ class Reclaimer:
                     self._removals[family].add_range(begin, end)
 
     def close(self) -> None:
-        """Ends the thread, and cancels its compaction."""
+        """Stops the thread, and cancels any running compaction."""
         with self._lock:
             self._closed.set()
             is_compacting = self._is_compacting

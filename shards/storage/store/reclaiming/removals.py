@@ -53,7 +53,7 @@ class TableFile(NamedTuple):
 
 
 class Span(NamedTuple):
-    """The keys from ``begin`` to before ``end``, and about how many rows were removed there."""
+    """A key range, ``begin <= key < end``, and an estimate of how many rows were deleted in it."""
 
     begin: bytes
     end: bytes

@@ -8,7 +8,8 @@ from typing import Final
 from quorate.shards.storage.store.cursors import DatabaseIterator
 
 SAMPLE: Final = 13
-"""One of this many scans is timed. It is a prime, so that scans which take turns are all sampled."""
+"""One in this many scans is timed. The number is prime, so that scans which alternate in a fixed pattern are
+all sampled."""
 _SLOW_S: Final = 0.0002
 """An iterator step that takes longer than this counts as time lost on removed rows. A step to an adjacent row
 takes about a microsecond."""
@@ -74,6 +75,7 @@ class _Timed:
     def _stepped(self, began_s: float) -> None:
         took_s = perf_counter() - began_s
         if took_s > _SLOW_S:
-            # A wait for the disk or a CPU does not count. The CPU's clock is too slow to read at each step.
+            # Count only CPU time, not waits for the disk or a CPU. The CPU clock is too slow to read at each
+            # step, so it is read only after slow steps.
             before_s, self._cpu_s = self._cpu_s, thread_time()
             self._timing.lost_s += SAMPLE * max(0.0, min(took_s, self._cpu_s - before_s))
