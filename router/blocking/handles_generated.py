@@ -287,23 +287,24 @@ class Client(Openers, ClientBase):
         """Opens the primitives of ``key``, such as a customer or a shop. They share one slot, and move as a
         whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
 
-        A key is a text like a name. Both together have at most 511 bytes.
+        A key is a string with the same rules as a name. Key and name together may have at most 511 bytes.
         """
         return self._open("together", key, namespace=namespace)
 
     def locks(self, *names: str, namespace: str | None = None, delay: Duration | None = None) -> Locks:
-        """The locks ``names``, to hold all of them or none; see :class:`Locks`.
-        ``delay`` is as for :meth:`lock`.
+        """Returns a handle that acquires all the locks in ``names``, or none of them; see
+        :class:`Locks`. ``delay`` is as for :meth:`lock`.
         """
         return self._open("locks", *names, namespace=namespace, delay=delay)
 
     def every(self, name: str, period: Duration, *, timeout: Duration | None = None) -> Items[datetime]:
         """Yields the start of each period that this program gets, in UTC. Run the loop in every program: at
-        most one of those with this ``name`` and ``period`` gets each period.
+        most one of the programs with this ``name`` and ``period`` gets each period.
 
-        Periods are aligned to Unix time, by each host's own clock. The present one counts, if no program has
-        had it. A period in which no program asks, or the cluster is down, is skipped. A program that dies
-        takes its period with it. A slow run does not keep another program from starting the next.
+        Periods are aligned to Unix time, by each host's own clock. The current period counts, if no program
+        has claimed it yet. A period in which no program asks, or the cluster is down, is skipped. If a
+        program dies during its period, no other program gets that period. A slow run does not keep another
+        program from starting the next.
 
         The loop outlasts outages and lost sessions, whatever ``call_timeout`` is. The cluster remembers the
         periods in a map of that name.
@@ -336,7 +337,8 @@ class Client(Openers, ClientBase):
 
     def namespaces(self, *, timeout: Duration | None = None) -> Items[Namespace]:
         """Lists the namespaces that have primitives, ordered by name. Each item has ``name``, which is empty
-        for the default namespace, and ``primitives``, their number. That may be off while slots move.
+        for the default namespace, and ``primitives``, their number. That number may be inexact while slots
+        move.
 
         Raises ``PermissionDenied`` without the right to read everything, and ``ProtocolError`` if a node runs
         a release that cannot list namespaces.
@@ -353,10 +355,10 @@ class Client(Openers, ClientBase):
         Raises ``PermissionDenied`` at the first primitive for which the user lacks the right ``admin``.
 
         Deleting a held primitive, here or by its ``delete()``, notifies its holders within half a second. A
-        holder lets go when it releases its grant, and at the latest when its lease has no time left. A
-        caller that deletes what it has acquired itself lets go by that, even if it has passed the grant on.
-        Calls that wait go on, in a new order. They create the name again with its first settings, so a
-        semaphore forgets a ``resize``.
+        holder gives up its hold when it releases its grant, and at the latest when its lease has no time
+        left. A caller that deletes what it has acquired itself gives up its hold by deleting, even if it has
+        passed the grant on. Waiting calls keep waiting, in a new order. They create the name again with its
+        initial settings, so a semaphore forgets a ``resize``.
 
         Until the holders of a lock, semaphore or election have let go, ``try_acquire`` gets nothing,
         ``resize`` raises ``Overloaded``, and calls with other settings or of another type wait. Until those
@@ -398,7 +400,7 @@ class Client(Openers, ClientBase):
         return self._call(timeout, "admin", operation, *arguments)
 
     def shard_map(self, *, timeout: Duration | None = None) -> ShardMap:
-        """Returns the present shard map: which group owns each slot, and where its replicas are. Waits for a
+        """Returns the current shard map: which group owns each slot, and where its replicas are. Waits for a
         node.
         """
         return self._call(timeout, "shard_map")
@@ -418,7 +420,7 @@ class Handle(Remote):
 
     @property
     def together(self) -> str | None:
-        """The key under which it is co-located with other primitives, or None."""
+        """The key under which the primitive is co-located with others, or None."""
         return self._find().together
 
     @property
@@ -433,10 +435,10 @@ class Handle(Remote):
     def delete(self, *, timeout: Duration | None = None) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.
 
-        Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
-        a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
-        are deleted one after the other. If the call is cancelled, the deletion continues in the background.
-        Raises TypeMismatch if the name has another type.
+        Its holders lose their grants, and other clients get none until the holders have released theirs.
+        Deleting a map or a group waits for that. Watches raise ``Deleted``. The next write creates a new
+        primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+        continues in the background. Raises TypeMismatch if the name has another type.
         """
         return self._call(timeout, "delete")
 
@@ -553,8 +555,9 @@ class Map(KeyedHandle[V], MapOf[V]):
     def check(self, key: Key, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the entry's value has ``revision``, where 0 means that there is no entry.
 
-        As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only
-        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
+        steps conditional on an entry that was only read. It changes nothing, causes no event, and needs only
+        the right to read. Needs feature level 15.
         """
         return self._call(timeout, "check", key, revision=revision)
 
@@ -602,8 +605,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
-        other bytes, that can take two more round trips.
+        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+        differ from the encoding of ``old``, the call can take two more round trips.
         """
         return self._call(
             timeout, "compare_and_set", key, old, new, ttl=ttl, session=session, keep_lifetime=keep_lifetime
@@ -634,8 +637,8 @@ class Map(KeyedHandle[V], MapOf[V]):
     def ttl(
         self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> float | None:
-        """Returns in how many seconds the entry expires: ``math.inf`` if it stays, or ends with a session;
-        None if there is no entry.
+        """Returns the seconds until the entry expires. Returns ``math.inf`` if it is permanent or ends with a
+        session, and None if there is no entry.
         """
         return self._call(timeout, "ttl", key, read=read)
 
@@ -682,8 +685,8 @@ class Map(KeyedHandle[V], MapOf[V]):
     def wait_for(self, keys: Collection[Key], *, timeout: Duration | None = None) -> dict[Key, V]:
         """Waits until each of these keys has had an entry, and returns the values that it found.
 
-        It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
-        share their prefix. It may miss an entry that is removed again at once.
+        It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
+        their common prefix. It may miss an entry that is removed again at once.
         """
         return self._call(timeout, "wait_for", keys)
 
@@ -740,7 +743,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read atomically. In Python, a text means its characters.
+        of one partition is read atomically. In Python, a single ``str`` is iterated by character; pass
+        ``[key]``.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
@@ -761,13 +765,14 @@ class Map(KeyedHandle[V], MapOf[V]):
         ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
         ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
-        does not wait. Do not change the values. It has everything that this client did or saw before, in
-        another thread a moment later, and the changes of others as soon as their events arrive. While the
-        cluster cannot be reached, the entries stay as they were. The map's deletion may show a moment late. A
-        copy that falls behind the map's history lists it again, and may lack this client's writes until then.
+        does not wait. Do not change the values. The copy reflects everything that this client did or saw
+        before; another thread sees that a moment later. Other clients' changes appear as soon as their events
+        arrive. While the cluster cannot be reached, the entries stay as they were. The map's deletion may
+        show a moment late. A copy that falls behind the map's history lists it again, and may lack this
+        client's writes until then.
 
-        For maps that fit into memory and are read much more often than they change, such as settings. If
-        the client is closed or loses the right to read, the block and each read of ``entries`` raise that
+        Use it for maps that fit into memory and are read much more often than they change, such as settings.
+        If the client is closed or loses the right to read, the block and each read of ``entries`` raise that
         error. While the client's token is no longer valid, only the reads raise ``PermissionDenied``.
         """
         return self._enter(timeout, "cached", prefix=prefix)
@@ -844,7 +849,7 @@ class Counter(Handle, CounterOf):
         return self._call(timeout, "decrement")
 
     def get_and_add(self, n: int, *, timeout: Duration | None = None) -> int:
-        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        """Adds ``n`` and returns the previous number; see :meth:`add`."""
         return self._call(timeout, "get_and_add", n)
 
     def compare_and_set(self, old: int, new: int, *, timeout: Duration | None = None) -> bool:
@@ -856,7 +861,7 @@ class Fence(Held):
     """A grant that can fence the steps of a transaction."""
 
     def check(self, *, timeout: Duration | None = None) -> bool:
-        """Asks the cluster whether it is still held. Returns False if it is lost or released.
+        """Asks the cluster whether the grant is still held. Returns False if it is lost or released.
 
         Use it as a step of a transaction: the other steps then take effect only while it is held, however
         long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
@@ -874,7 +879,8 @@ class Grant(Fence):
 
 
 class Lock(Handle, Acquirer[Grant]):
-    """One holder at a time among all clients of the cluster, first come, first served.
+    """A distributed mutex: it has one holder at a time among all clients of the cluster, first come, first
+    served.
 
     ``with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
     cluster for its session timeout, it loses its lease: ``grant.lost`` is true then, and leaving the
@@ -894,8 +900,9 @@ class Lock(Handle, Acquirer[Grant]):
     growing; only listings, ``exists`` and positions show the removal.
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
-    belongs to the waiting caller. One under ``create_task``, ``gather`` or ``shield`` does not, unless
-    Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its thread returns to a
+    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` does not belong to
+    that caller, unless Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its
+    thread returns to a
     pool: the pool's next job would hold the lock, too.
 
     <!-- runnable -->
@@ -989,8 +996,9 @@ class Value(Handle, Generic[V], ValueOf[V]):
     def check(self, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
 
-        As a step of a transaction it fails otherwise, so the other steps depend on a value that was only
-        read. It changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
+        steps conditional on a value that was only read. It changes nothing, causes no event, and needs only
+        the right to read. Needs feature level 15.
         """
         return self._call(timeout, "check", revision=revision)
 
@@ -1022,7 +1030,9 @@ class Value(Handle, Generic[V], ValueOf[V]):
     def replace(
         self, value: V, *, revision: int, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> bool:
-        """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
+        """Sets the value if it still has ``revision``, where 0 means that it is unset. Returns whether it
+        did.
+        """
         return self._call(timeout, "replace", value, revision=revision, ttl=ttl)
 
     def compare_and_set(
@@ -1031,8 +1041,8 @@ class Value(Handle, Generic[V], ValueOf[V]):
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the cluster finds
-        other bytes, that can take two more round trips.
+        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+        differ from the encoding of ``old``, the call can take two more round trips.
         """
         return self._call(timeout, "compare_and_set", old, new, ttl=ttl)
 
@@ -1055,10 +1065,10 @@ class Value(Handle, Generic[V], ValueOf[V]):
         self, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
         timeout: Duration | None = None
     ) -> Any:
-        """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
-        If another client changes the value meanwhile, the function is called again; the value is set
-        once. An error that the function raises is raised here, and nothing changes. Raises Unreadable as
-        :meth:`get` does.
+        """Calls ``function`` with the current value, or with ``default`` if it is unset, and stores and
+        returns the result. If another client changes the value meanwhile, the function is called again;
+        the value is set once. An error that the function raises is raised here, and nothing changes.
+        Raises Unreadable as :meth:`get` does.
         """
         return self._call_here(timeout, "compute", function, default, ttl=ttl)
 
@@ -1143,7 +1153,8 @@ class Set(KeyedHandle):
     ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
-        In Python, a text means its characters, here and in the other calls on several elements.
+        In Python, a single ``str`` is iterated by character, here and in the other calls on several
+        elements.
         """
         return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
 
@@ -1154,10 +1165,10 @@ class Set(KeyedHandle):
         return self._call(timeout, "discard_all", self._copied(elements))
 
     def retain_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
-        """Removes all other elements and returns how many it removed. A command goes through up to 200
-        elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-        fails, some elements may have been removed. In Python, a text means its characters: to keep one
-        text, pass a list with it.
+        """Removes every element that is not in ``elements``, and returns how many it removed. A command goes
+        through up to 200 elements of one partition and is atomic. An element that is added meanwhile may
+        stay. If the call fails, some elements may have been removed. In Python, a single ``str`` is
+        iterated by character; pass ``[element]`` to keep one string.
         """
         return self._call(timeout, "retain_all", self._copied(elements))
 
@@ -1177,7 +1188,7 @@ class Set(KeyedHandle):
         return self._iterate(timeout, "elements", read=read)
 
     def __iter__(self) -> Items[Key]:
-        """Like :meth:`elements`."""
+        """Iterates over the elements in no particular order, like :meth:`elements`."""
         return self._iterate(None, "__aiter__")
 
 
@@ -1186,8 +1197,8 @@ class Queue(Handle, Generic[V]):
 
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
     queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
-    without ``capacity`` uses the queue as it is. Give it in every program: the first write creates the queue,
-    even if it is that of a taker. :meth:`configure` changes it.
+    without ``capacity`` uses the queue as it is. Pass ``capacity`` in every program, because the first write
+    creates the queue, even if that write is a ``take``. :meth:`configure` changes the capacity.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
     cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
@@ -1221,9 +1232,10 @@ class Queue(Handle, Generic[V]):
     """
 
     def configure(self, *, capacity: int | None, timeout: Duration | None = None) -> None:
-        """Changes the capacity for all clients; 0 or None: no limit. Elements beyond it stay.
+        """Changes the capacity for all clients. 0 or None means no limit. Elements beyond the new capacity
+        stay in the queue.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with this capacity or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", capacity=capacity)
 
@@ -1236,8 +1248,8 @@ class Queue(Handle, Generic[V]):
     def offer_many(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
         them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
-        ``offered`` says how many elements were appended before. In Python, a text means its characters,
-        and a dict its keys.
+        ``offered`` says how many elements were appended before. In Python, a single ``str`` is iterated
+        by character, and a dict by key.
         """
         return self._call(timeout, "offer_many", self._copied(values))
 
@@ -1297,7 +1309,7 @@ class Queue(Handle, Generic[V]):
         return self._iterate(timeout, "elements", read=read)
 
     def __iter__(self) -> Items[V]:
-        """Like :meth:`elements`."""
+        """Iterates over the elements without removing them, like :meth:`elements`."""
         return self._iterate(None, "__aiter__")
 
     def watch(
@@ -1305,9 +1317,9 @@ class Queue(Handle, Generic[V]):
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
-        returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
-        key is the element's index, which grows along the queue. The options are those of
-        :meth:`Map.watch`.
+        returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means that all
+        elements were removed. An event's key is the element's index, which grows along the queue. The
+        options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
@@ -1357,7 +1369,7 @@ class Election(Handle, Generic[V]):
 
     def stand(self, data: V | None = None, *, timeout: Duration | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
-        it is released or lost. ``campaign`` is this and a block.
+        it is released or lost. :meth:`campaign` combines this call with a ``with`` block.
 
         Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
         Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
@@ -1366,7 +1378,9 @@ class Election(Handle, Generic[V]):
         return self._obtain(timeout, "stand", data)
 
     def resign(self, *, timeout: Duration | None = None) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their blocks run on."""
+        """Ends every term won through this handle, and returns whether there was one. Their ``with``
+        blocks keep running.
+        """
         return self._call(timeout, "resign")
 
     def leader(
@@ -1402,7 +1416,7 @@ class Election(Handle, Generic[V]):
 
     def anoint(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
-        has left the election, as the methods below do.
+        has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
         """
         return self._call(timeout, "anoint", candidate)
 
@@ -1463,8 +1477,8 @@ class List(Handle, Generic[V]):
 
     def extend(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect. In Python, a text means its
-        characters.
+        the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated
+        by character; pass ``[value]``.
         """
         return self._call(timeout, "extend", self._copied(values))
 
@@ -1485,7 +1499,7 @@ class List(Handle, Generic[V]):
         return self._call(timeout, "pop", index)
 
     def remove(self, value: V, *, timeout: Duration | None = None) -> bool:
-        """Removes the first element that is ``value``. Returns False if there is none. It searches as
+        """Removes the first element that equals ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed.
         """
         return self._call(timeout, "remove", value)
@@ -1493,8 +1507,8 @@ class List(Handle, Generic[V]):
     def index(
         self, value: V, start: int = 0, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int | None:
-        """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
-        True differ; the order of dicts' keys does not matter.
+        """Returns the index of the first element from ``start`` on that equals ``value``, or None. The values
+        1, 1.0 and True count as different; the order of dicts' keys does not matter.
 
         Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
@@ -1533,7 +1547,7 @@ class List(Handle, Generic[V]):
         moment. The options are those of :meth:`Map.watch`.
 
         With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy stays correct if it applies each event at its index, and takes
+        listed may come in between. So a copy stays correct if it applies each event at its index, and treats
         ``listed`` like ``inserted``.
         """
         return self._iterate(
@@ -1552,18 +1566,19 @@ class WorkQueue(Handle, Generic[V]):
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
-    were submitted. A task that is returned takes its old place. From feature level 14 on, one that keeps
+    were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
     failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its
     timeout ends, and after its tenth lost worker.
 
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
-    it is. Give it in every program: the first write creates the queue, even if it is a worker's.
-    :meth:`configure` changes it.
+    it is. Pass ``attempts`` in every program, because the first write creates the queue, even if that write
+    is a worker's ``take``. :meth:`configure` changes the limit.
 
-    A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
-    ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
+    An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
+    its workers: if ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its
+    ``reason`` says so.
 
     Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
     ``read`` sets the consistency level of a read; the default is the handle's.
@@ -1625,7 +1640,7 @@ class WorkQueue(Handle, Generic[V]):
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once. A task that is lost, removed or past
-        its timeout counts only while its block runs.
+        its timeout counts toward ``n`` only while its block runs.
 
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
@@ -1656,8 +1671,8 @@ class WorkQueue(Handle, Generic[V]):
         self, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V] | None:
-        """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
-        queue's limits permit none.
+        """Takes a task without waiting. Returns None if no task is ready, if other workers wait, or if the
+        queue's limits permit none. The arguments are those of :meth:`take`.
         """
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
@@ -1671,16 +1686,17 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def complete_many(self, tasks: Iterable[Task[V]], *, timeout: Duration | None = None) -> list[bool]:
-        """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
-        whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
+        """Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
+        each task whether it was completed; see :meth:`Task.complete`. Raises ValueError for a task of
+        another queue or client.
         """
         return self._call(timeout, "complete_many", self._inners(tasks))
 
     def configure(self, *, attempts: int | None, timeout: Duration | None = None) -> None:
-        """Changes how often a task may fail, for all clients; 0 or None: no limit. It applies to each task
-        from its next failure on. Dead letters stay until you :meth:`retry` them.
+        """Changes how often a task may fail, for all clients. 0 or None means no limit. The limit applies to
+        each task from its next failure on. Dead letters stay until you :meth:`retry` them.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", attempts=attempts)
 
@@ -1688,10 +1704,11 @@ class WorkQueue(Handle, Generic[V]):
         self, *, rate: int | None = None, per: Duration = 1.0, burst: int | None = None,
         running: int | None = None, timeout: Duration | None = None
     ) -> None:
-        """Limits what all workers together get from now on, and replaces the previous limits. None: no limit.
+        """Limits what all workers together get from now on, and replaces the previous limits. None means no
+        limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
-          ``burst`` tasks may start together: by default one, and those of another 50 ms.
+          ``burst`` tasks may start together: by default one, plus as many as the rate allows in 50 ms.
         - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
 
         Setting the same rate again does not let more tasks start, so each worker may call this.
@@ -1699,7 +1716,7 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
 
     def limits(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> WorkLimits:
-        """Returns what :meth:`set_limits` has set."""
+        """Returns the queue's limits, as set by :meth:`set_limits`."""
         return self._call(timeout, "limits", read=read)
 
     def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
@@ -1717,7 +1734,9 @@ class WorkQueue(Handle, Generic[V]):
     def get(
         self, id: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> TaskInfo[V] | None:
-        """Returns what is known of a task, or None if there is none, for example because it is completed."""
+        """Returns a task's value and state, or None if there is no such task, for example because it is
+        completed.
+        """
         return self._call(timeout, "get", id, read=read)
 
     def stats(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> WorkStats:
@@ -1731,8 +1750,9 @@ class WorkQueue(Handle, Generic[V]):
     def clear(self, *, waiting_only: bool = False, timeout: Duration | None = None) -> int | None:
         """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
 
-        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
-        round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. That takes
+        one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile
+        stay.
         """
         return self._call(timeout, "clear", waiting_only=waiting_only)
 
@@ -1745,7 +1765,7 @@ class WorkQueue(Handle, Generic[V]):
     def dead_letters(
         self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[TaskInfo[V]]:
-        """Like :meth:`tasks`, for those that are not tried any more."""
+        """Iterates over the dead letters, the tasks that are no longer retried, like :meth:`tasks`."""
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
@@ -1755,8 +1775,8 @@ class WorkQueue(Handle, Generic[V]):
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
         an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
-        time to live ends; ``cleared`` means all. An event's key is the task's id. The options are those
-        of :meth:`Map.watch`.
+        time to live ends; ``cleared`` means that all tasks were removed. An event's key is the task's id.
+        The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
@@ -1782,11 +1802,11 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     ``with client.semaphore("name", permits=10):`` holds one permit for a block, and waits for it first
     if none is free. ``with semaphore.acquire(3):`` holds three. Calls are served in their order:
-    one that wants many permits is not passed over by later ones that want few.
+    a call that wants many permits is not overtaken by later calls that want few.
 
-    ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
-    must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
-    first number, the current one or none.
+    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Another
+    handle must give the same number or none. :meth:`resize` changes the number later. Handles may then give
+    the first number, the current one or none.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its
     permits become free together: ``grant.lost`` is true then, and leaving the block raises SessionLost,
@@ -1814,9 +1834,9 @@ class Semaphore(Handle, Acquirer[Permit]):
     def acquire(self, permits: int = 1, *, timeout: Duration | None = None) -> Permit:
         """Waits until this many permits are free and no earlier call waits for some, and takes them.
 
-        Raises TooFewPermits if the semaphore has fewer in all, SessionLost if the lease is lost while
+        Raises TooFewPermits if the semaphore has fewer in total, SessionLost if the lease is lost while
         waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
-        behind, which may take up to a second.
+        behind; that cleanup may take up to a second.
         """
         return self._obtain(timeout, "acquire", permits)
 
@@ -1827,15 +1847,16 @@ class Semaphore(Handle, Acquirer[Permit]):
         return self._obtain(timeout, "try_acquire", permits)
 
     def configure(self, *, permits: int, timeout: Duration | None = None) -> None:
-        """Changes the number of all permits like :meth:`resize`, whichever number this handle names.
+        """Changes the total number of permits like :meth:`resize`, whatever number this handle was opened
+        with.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with this number or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", permits=permits)
 
     def resize(self, permits: int, *, timeout: Duration | None = None) -> None:
-        """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
-        waits for more than there are now raises TooFewPermits when its turn comes.
+        """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+        waiting call that asks for more than the new total raises TooFewPermits when its turn comes.
         """
         return self._call(timeout, "resize", permits)
 
@@ -1844,7 +1865,9 @@ class Semaphore(Handle, Acquirer[Permit]):
         return self._call(timeout, "available", read=read)
 
     def counts(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> PermitCounts:
-        """Returns the numbers of all permits, of free ones, and of calls that wait."""
+        """Returns the total number of permits, the number of free permits, and the number of waiting
+        calls.
+        """
         return self._call(timeout, "counts", read=read)
 
     def holders(
@@ -1858,9 +1881,9 @@ class ReadWriteLock(Handle):
     """A lock for many readers or one writer at a time, among all clients of the cluster.
 
     ``with client.read_write_lock("name").read():`` holds it for a block together with other readers,
-    and ``.write()`` alone. Requests are served in their order, so a writer waits only for those that came
-    before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade` turns a writer into
-    a reader.
+    and ``.write()`` holds it exclusively. Requests are served in their order, so a writer waits only for
+    those that came before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade`
+    turns a writer into a reader.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease: ``grant.lost`` is
     true then, and leaving the block raises SessionLost, unless the block raised another error. Leaving
@@ -1891,11 +1914,11 @@ class ReadWriteLock(Handle):
     """
 
     def read(self) -> ReadLock:
-        """The reading side, to acquire for a block or by calls."""
+        """Returns the read side of the lock. Use it with ``with``, or call its ``acquire`` methods."""
         return self._open("read")
 
     def write(self) -> WriteLock:
-        """The writing side, to acquire for a block or by calls."""
+        """Returns the write side of the lock. Use it with ``with``, or call its ``acquire`` methods."""
         return self._open("write")
 
     def holders(
@@ -1981,7 +2004,7 @@ class CounterMap(KeyedHandle):
         return self._call(timeout, "decrement", key)
 
     def get_and_add(self, key: Key, n: int, *, timeout: Duration | None = None) -> int:
-        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        """Adds ``n`` and returns the previous number; see :meth:`add`."""
         return self._call(timeout, "get_and_add", key, n)
 
     def compare_and_set(self, key: Key, old: int, new: int, *, timeout: Duration | None = None) -> bool:
@@ -2000,8 +2023,9 @@ class CounterMap(KeyedHandle):
         return self._call(timeout, "add_many", self._copied(counts))
 
     def discard(self, key: Key, n: int = 1, *, timeout: Duration | None = None) -> int:
-        """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
-        entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0.
+        """Subtracts up to ``n`` from the number of ``key``, but does not take it below 0. ``n`` must be at
+        least 1. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the
+        number was not above 0.
         """
         return self._call(timeout, "discard", key, n)
 
@@ -2010,8 +2034,8 @@ class CounterMap(KeyedHandle):
         return self._call(timeout, "remove", key)
 
     def remove_zeros(self, *, timeout: Duration | None = None) -> int:
-        """Removes all entries whose number is 0 and returns how many. The time it takes depends on their
-        number only. A command removes up to 150 entries of one partition.
+        """Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
+        how many such entries there are. A command removes up to 150 entries of one partition.
         """
         return self._call(timeout, "remove_zeros")
 
@@ -2070,9 +2094,10 @@ class Multimap(Handle, Generic[V]):
     Other clients may store bytes that are not a valid value. Listings and watches return a
     ``quorate.Unreadable`` in their place.
 
-    In Python, a multimap with ``type=`` stores one form of equal values: ``Decimal("1.5")``, 0.0, and UTC.
-    An older class or another language may have stored another form. So ``contains`` and ``remove`` read all
-    values of the key if they miss theirs, and ``put`` first reads the key's oldest 100 values.
+    In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
+    for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
+    may have stored another form. So ``contains`` and ``remove`` read all values of the key if they do not
+    find their value in that form, and ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -2100,7 +2125,7 @@ class Multimap(Handle, Generic[V]):
     """
 
     def get(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> list[V]:
-        """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
+        """Returns the values of ``key`` in the order in which they were put, or an empty list. Up to 1,000
         values and 256 KiB are read atomically; for more, see :meth:`values`.
         """
         return self._call(timeout, "get", key, read=read)
@@ -2196,7 +2221,7 @@ class Multimap(Handle, Generic[V]):
         - ``emptied``: all values of the key were removed at once.
         - ``cleared``: all values of the partition were removed at once.
 
-        The options are those of :meth:`Map.watch`. Without ``previous``, events do not tell which value was
+        The options are those of :meth:`Map.watch`. Without ``previous``, events do not say which value was
         removed.
         """
         return self._iterate(
@@ -2274,7 +2299,7 @@ class Group(Handle, Generic[V, M, R]):
         """Stays a member for a block: ``with group.register("web-1", address):``. The block begins once
         the member has joined, as by :meth:`join`, and the member leaves at its end.
 
-        If the lease is lost or the group deleted, the block goes on, and the client joins again with the
+        If the lease is lost or the group deleted, the block continues, and the client joins again with the
         latest metadata. Another client may take the id first, so the block does not exclude others as a lock
         does. If the client is closed or loses the right to write, the block and the registration's calls
         raise that error.
@@ -2283,7 +2308,7 @@ class Group(Handle, Generic[V, M, R]):
 
     def cached(self, *, timeout: Duration | None = None) -> Entering[CachedMap[Member[V]]]:
         """Keeps the members in this process, by id: ``with group.cached() as members:``. Like
-        :meth:`members`, it includes lost members during their grace period. The rest is as for
+        :meth:`members`, it includes lost members during their grace period. Otherwise it works like
         :meth:`Map.cached`.
         """
         return self._enter(timeout, "cached")
@@ -2305,14 +2330,14 @@ class Group(Handle, Generic[V, M, R]):
         return self._iterate(None, "__aiter__")
 
     def forget(self, id: Key, *, timeout: Duration | None = None) -> bool:
-        """Removes a lost member before its grace period ends. Returns False if it is present, or no
-        member.
+        """Removes a lost member before its grace period ends. Returns False if the member is not lost, or if
+        there is no such member.
         """
         return self._call(timeout, "forget", id)
 
     def send(self, id: Key, value: M, *, timeout: Duration | None = None) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-        None if there is no such member, or if it leaves before.
+        None if there is no such member, or if it leaves before acknowledging.
 
         The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
         were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
@@ -2322,15 +2347,15 @@ class Group(Handle, Generic[V, M, R]):
 
     def send_any(self, value: M, *, timeout: Duration | None = None) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-        that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
-        is no member.
+        that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
+        there is no member.
         """
         return self._call(timeout, "send_any", value)
 
     def send_all(self, value: M, *, timeout: Duration | None = None) -> list[Reply[R]]:
-        """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
-        the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
-        may reach the members in different orders.
+        """Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+        Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
+        time may reach the members in different orders.
         """
         return self._call(timeout, "send_all", value)
 
@@ -2339,9 +2364,9 @@ class Group(Handle, Generic[V, M, R]):
         buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
-        id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new metadata;
-        ``lost``: its session ended and its grace period began; ``left``. The options are those of
-        :meth:`Map.watch`.
+        id, and its value the :class:`Member`. The kinds are ``joined``, ``updated`` (the member has new
+        metadata), ``lost`` (its session ended and its grace period began) and ``left``. The options are
+        those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, progress=progress,
@@ -2429,7 +2454,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
-        are in the order of their calls. Some numbers may be left out.
+        are in the order of their calls. Some numbers may be skipped.
 
         ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
         removed again. With several partitions, calls that overlap may become
@@ -2441,8 +2466,9 @@ class SortedMap(Map[V], SortedMapOf[V]):
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
-        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. A bound of
+        None leaves that side open. ``limit`` is the most entries to return. ``reverse`` begins with the
+        last one.
 
         Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
@@ -2491,7 +2517,7 @@ class SortedMap(Map[V], SortedMapOf[V]):
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-        of :meth:`range`; :meth:`size` counts all entries without that.
+        of :meth:`range`; :meth:`size` counts all entries without reading any.
         """
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
@@ -2500,11 +2526,11 @@ class SortedMap(Map[V], SortedMapOf[V]):
         timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
-        removed. Raises ValueError without an argument: see :meth:`clear`.
+        removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
 
-        The entries are removed one by one, so others may see a part of the range. An entry that is added
-        meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
-        space, ``client.kv``, removes a range atomically.
+        The entries are removed one by one, so other clients may see the range partly removed. An entry that
+        is added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
+        The key space, ``client.kv``, removes a range atomically.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
@@ -2590,8 +2616,9 @@ class SortedSet(Set):
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
-        """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
-        no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
+        """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. A bound of
+        None leaves that side open. ``limit`` is the most elements to return. ``reverse`` begins with the
+        last one.
 
         Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
         positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
@@ -2628,7 +2655,7 @@ class SortedSet(Set):
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-        :meth:`range`; :meth:`size` counts all elements without that.
+        :meth:`range`; :meth:`size` counts all elements without reading any.
         """
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
@@ -2637,11 +2664,11 @@ class SortedSet(Set):
         timeout: Duration | None = None
     ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
-        removed. Raises ValueError without an argument: see :meth:`clear`.
+        removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
 
-        Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that
-        is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
-        removed.
+        Up to 200 elements of a partition disappear atomically, and a larger range is removed in batches. An
+        element that is added meanwhile may stay. If the call fails or is cancelled, some elements may have
+        been removed.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
@@ -2650,7 +2677,7 @@ class Latch(Handle):
     """A count that clients count down, while others wait until it is 0: "continue when all five have
     started".
 
-    ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
+    ``count`` sets the initial count if this call creates the latch; the default is 1. Another handle must
     give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
 
     <!-- runnable -->
@@ -2688,15 +2715,17 @@ class Latch(Handle):
         return self._call(timeout, "count", read=read)
 
     def configure(self, *, count: int, timeout: Duration | None = None) -> None:
-        """Changes the first count, which :meth:`reset` restores. A latch that was counted down or reset
-        keeps its present count until then.
+        """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
+        keeps its current count until then.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13.
         """
         return self._call(timeout, "configure", count=count)
 
     def reset(self, count: int | None = None, *, timeout: Duration | None = None) -> None:
-        """Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0."""
+        """Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
+        is 0.
+        """
         return self._call(timeout, "reset", count)
 
 
@@ -2704,16 +2733,16 @@ class Barrier(Handle):
     """A barrier at which a fixed number of parties wait for each other. Each call is a party, even if several
     come from one client.
 
-    :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
+    :meth:`wait` returns once ``parties`` calls wait, and the barrier then starts over for later calls.
     :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
     continues.
 
-    ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
-    give the same number or none. :meth:`configure` changes it.
+    ``parties`` sets the number of parties if this call creates the barrier; the default is 2. Another handle
+    must give the same number or none. :meth:`configure` changes it.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
-    call breaks nothing. Rounds are never broken: a party that is lost has left.
+    call breaks nothing. Rounds are never broken: a party that is lost counts as having left.
 
     <!-- runnable -->
     ```python
@@ -2743,14 +2772,14 @@ class Barrier(Handle):
     def enter(self, *, timeout: Duration | None = None) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, except BrokenBarrier.
-        A cancelled call leaves no party behind, which may take up to a second.
+        While a round is in progress, further calls wait for the next round. Raises what :meth:`wait` does,
+        except BrokenBarrier. A cancelled call leaves no party behind, which may take up to a second.
         """
         return self._obtain(timeout, "enter")
 
     def configure(self, *, parties: int, timeout: Duration | None = None) -> None:
-        """Changes the number of parties for all clients. If that many or more wait, they all pass. A round
-        that has begun keeps its parties.
+        """Changes the number of parties for all clients. If at least that many calls are waiting, they all
+        return. A round that has begun keeps its parties.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13.
         """
@@ -2761,7 +2790,7 @@ class Barrier(Handle):
         return self._call(timeout, "abort")
 
     def reset(self, *, timeout: Duration | None = None) -> None:
-        """Repairs the barrier. Calls that wait raise BrokenBarrier."""
+        """Repairs the barrier. Calls that are waiting raise BrokenBarrier."""
         return self._call(timeout, "reset")
 
     def parties(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int | None:
@@ -2769,7 +2798,7 @@ class Barrier(Handle):
         return self._call(timeout, "parties", read=read)
 
     def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns how many calls of :meth:`wait` wait."""
+        """Returns the number of calls of :meth:`wait` that are currently waiting."""
         return self._call(timeout, "waiting", read=read)
 
     def broken(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> bool:
@@ -2778,8 +2807,8 @@ class Barrier(Handle):
 
 
 class IdGenerator(Handle):
-    """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
-    is deleted, the next one of its name continues after them.
+    """Generates numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
+    generator is deleted, a new generator with the same name continues after these numbers.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
     waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
@@ -2804,8 +2833,8 @@ class IdGenerator(Handle):
     def next(self, *, timeout: Duration | None = None) -> int:
         """Returns an id that no other call gets.
 
-        The call that takes the middle of a block fetches the next one, so that calls of other threads
-        need not wait. If the call is cancelled, its id is not used.
+        The call that takes the middle of a block fetches the next block, so that calls of other threads need
+        not wait. If the call is cancelled, its id is not used.
         """
         return self._call(timeout, "next")
 
@@ -2823,10 +2852,11 @@ class IdGenerator(Handle):
 
 
 class Log(Handle, Generic[V]):
-    """Entries in the order of their appends, which all clients can read, and read again.
+    """An append-only sequence of entries, which all clients can read any number of times.
 
-    An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
-    also follows new entries. :meth:`consume` does so for a named consumer, whose position the cluster
+    An entry has an index, from 0, which never changes. :meth:`read` reads the existing entries, and
+    :meth:`tail` also follows new entries. :meth:`consume` does so for a named consumer, whose position the
+    cluster
     remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
@@ -2870,7 +2900,7 @@ class Log(Handle, Generic[V]):
     def get(
         self, index: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> LogEntry[V] | None:
-        """Returns an entry, or None if it is removed or not there yet."""
+        """Returns the entry at ``index``, or None if it was removed or has not been appended yet."""
         return self._call(timeout, "get", index, read=read)
 
     def read(
@@ -2883,20 +2913,22 @@ class Log(Handle, Generic[V]):
         return self._iterate(timeout, "read", from_, read=read)
 
     def tail(self, from_: int | None = None, *, timeout: Duration | None = None) -> Items[LogEntry[V]]:
-        """Like :meth:`read`, and follows new entries as they are appended. Raises EntriesMissed if it reads
-        too slowly, Compacted if the cluster is restored from a backup, and Deleted if the log is deleted,
-        at the latest when it is written again. In Python, iterating after Deleted reads the new log from
-        its start.
+        """Iterates over the entries like :meth:`read`, and then waits for new entries as they are appended.
+        Raises EntriesMissed if it reads too slowly, Compacted if the cluster is restored from a backup,
+        and Deleted if the log is deleted, at the latest when it is written again. In Python, iterating
+        after Deleted reads the new log from its start.
 
-        ``from_`` None: only with entries that are appended after the loop has begun, which may be later than
-        this call. To miss none from a certain moment on, pass ``(log.info()).next`` of that moment.
+        If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
+        later than this call. To miss none from a certain moment on, pass ``(log.info()).next`` of that
+        moment.
         """
         return self._iterate(timeout, "tail", from_)
 
     def consume(
         self, consumer: str, from_: int = 0, *, timeout: Duration | None = None
     ) -> Items[LogEntry[V]]:
-        """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
+        """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
+        at ``from_``.
 
         Asking for the next entry means that the last one is done. The position is saved whenever the consumer
         has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
@@ -2904,7 +2936,7 @@ class Log(Handle, Generic[V]):
         two of them both get every entry.
 
         In Python, threads or threads may share the iterator, and the saved position stays before each entry
-        until the one that got it asks again.
+        until the thread or thread that got it asks for the next.
 
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
@@ -2912,8 +2944,9 @@ class Log(Handle, Generic[V]):
         return self._iterate(timeout, "consume", consumer, from_)
 
     def save(self, consumer: str, next: int, *, back: bool = False, timeout: Duration | None = None) -> None:
-        """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-        ``back`` is true: then the consumer gets entries again. Stop it first, or it overwrites this.
+        """Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+        unless ``back`` is true: then the consumer gets entries again. Stop the consumer first, or it
+        overwrites this position.
         """
         return self._call(timeout, "save", consumer, next, back=back)
 
@@ -2945,9 +2978,9 @@ class Log(Handle, Generic[V]):
         self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None,
         timeout: Duration | None = None
     ) -> None:
-        """Sets the log's retention limits: a number of entries, the size of their values in
-        bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
-        exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
+        """Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
+        age in seconds. None means no limit. The first entries are removed when one of these is exceeded.
+        Size and age may be exceeded by 3 % for a while, and the size limit never removes the last entry.
         """
         return self._call(timeout, "retain", entries=entries, size=size, age=age)
 
@@ -2976,10 +3009,10 @@ class Log(Handle, Generic[V]):
 class Machine(Handle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
-    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
-    nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
-    of a higher version than the machine's, the first command upgrades it, once all nodes know that version.
-    Without ``kind`` you use the machine as it is.
+    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` selects version 2. The
+    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
+    With a class of a higher version than the machine's, the first command upgrades it, once all nodes know
+    that version. Without ``kind`` you use the machine as it is.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
@@ -3014,7 +3047,9 @@ class Machine(Handle):
         return self._call(timeout, "upgrade")
 
     def version(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns the version that the machine runs; 0 before its first command. Needs feature level 15."""
+        """Returns the version that the machine runs, or 0 before its first command. Needs feature level
+        15.
+        """
         return self._call(timeout, "version", read=read)
 
     def failed(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[FailedCall]:
@@ -3025,7 +3060,8 @@ class Machine(Handle):
 
     def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
-        no failed call has this id. If it fails again, it is kept, and this raises its error.
+        no failed call has this id. If the call fails again, it stays in the list of failed calls, and this
+        method raises its error.
         """
         return self._call(timeout, "retry", id)
 
@@ -3055,7 +3091,7 @@ class Tree(Handle, Generic[V]):
 
     A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
     has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
-    ZooKeeper build locks and elections from both; Quorate has types of their own for these.
+    ZooKeeper build locks and elections from these two options; Quorate has dedicated types for both.
 
     The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
     depth.
@@ -3094,7 +3130,7 @@ class Tree(Handle, Generic[V]):
         - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
           lost meanwhile. If it is cancelled, the node is removed again.
         - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
-          grow in a tree, and are never used again; some may be left out.
+          grow in a tree, and are never used again; some may be skipped.
         """
         return self._call(
             timeout, "create", path, value, recursive=recursive, session=session, sequential=sequential
@@ -3157,8 +3193,9 @@ class Tree(Handle, Generic[V]):
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
         ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever
-        without its parent. If the call fails or is cancelled then, some may have been removed.
+        150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no
+        node is ever without its parent. If the call fails or is cancelled then, some may have been
+        removed.
         """
         return self._call(timeout, "remove", path, recursive=recursive, revision=revision)
 
@@ -3209,12 +3246,12 @@ class Kv(Handle, Generic[V]):
 
     Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
-    grows. Some numbers are left out. The changes of a transaction have the same revision.
+    grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 
     Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
     with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
-    revision than the oldest one raises ``Compacted``, which names that one. So does a revision from before
-    the key space was created, such as one of a deleted key space of the same name.
+    revision than the oldest one raises ``Compacted``, which names the oldest revision. So does reading a
+    revision from before the key space was created, such as one of a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
@@ -3307,8 +3344,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
     def remove(self, key: Key, *, revision: int | None = None, timeout: Duration | None = None) -> bool:
-        """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
-        did.
+        """Removes the entry if there is one, and returns whether it did. With ``revision``, it does so only
+        if the entry was last changed at that revision.
         """
         return self._call(timeout, "remove", key, revision=revision)
 
@@ -3335,8 +3372,9 @@ class Kv(Handle, Generic[V]):
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
-        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. A bound of
+        None is open. ``limit`` is the maximum number of entries to return. ``reverse`` begins with the
+        last entry.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised if that revision is compacted meanwhile.
@@ -3349,8 +3387,8 @@ class Kv(Handle, Generic[V]):
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
-        :meth:`range`.
+        """Iterates over the entries whose keys begin with ``prefix`` and have the same type as ``prefix``,
+        like :meth:`range`.
         """
         return self._iterate(
             timeout, "prefix", prefix, revision=revision, limit=limit, reverse=reverse, read=read
@@ -3429,14 +3467,14 @@ class Kv(Handle, Generic[V]):
 
     def compact(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
-        can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision
-        than the current one.
+        can begin there. Does nothing if that history is already discarded. Raises CommandRefused for a
+        later revision than the current one.
         """
         return self._call(timeout, "compact", revision)
 
     def keep_history(self, seconds: Duration | None, *, timeout: Duration | None = None) -> None:
-        """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-        later. None: only :meth:`compact` removes revisions.
+        """Sets for how many seconds earlier revisions are kept. The key space then compacts older revisions
+        automatically, with a short delay. With None, only :meth:`compact` removes revisions.
         """
         return self._call(timeout, "keep_history", seconds)
 
@@ -3571,8 +3609,8 @@ class Etcd(Handle):
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
-        ``prefix``, in order, with ``for``. None is no bound. ``limit`` is the most entries to return.
-        ``reverse`` begins with the last one.
+        ``prefix``, in order, with ``for``. A bound of None is open. ``limit`` is the maximum number of
+        entries to return. ``reverse`` begins with the last entry.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised five seconds after that revision was compacted.
@@ -3609,21 +3647,21 @@ class Etcd(Handle):
         return self._call(timeout, "grant", ttl, lease=lease)
 
     def renew(self, lease: int, *, timeout: Duration | None = None) -> bool:
-        """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
-        such as a leader change, also starts it again, up to five minutes.
+        """Restarts the lease's time to live. Returns False if the lease has ended. An outage of the cluster,
+        such as a leader change, also restarts the time to live, but grants at most five minutes.
         """
         return self._call(timeout, "renew", lease)
 
     def revoke(self, lease: int, *, timeout: Duration | None = None) -> bool:
-        """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
-        several. Returns False if it had ended.
+        """Ends the lease and waits until all its entries are removed. Up to 245 entries are removed at one
+        revision; more take several revisions. Returns False if the lease had already ended.
         """
         return self._call(timeout, "revoke", lease)
 
     def lease(
         self, lease: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> EtcdLease | None:
-        """Returns how long the lease lasts, or None if it has ended."""
+        """Returns the lease's time to live and its remaining time, or None if it has ended."""
         return self._call(timeout, "lease", lease, read=read)
 
     def leases(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> list[int]:
@@ -3670,9 +3708,9 @@ class Etcd(Handle):
 class Session(Remote):
     """The client's session with the cluster.
 
-    It has a lease with each Raft group that it uses. Each move of a slot restarts the session timeout for
-    what the client holds there. If the client closes during a move, its locks may stay held until that
-    timeout expires.
+    The session has a lease with each Raft group that it uses. Each move of a slot restarts the session
+    timeout for what the client holds there. If the client closes during a move, its locks may stay held until
+    that timeout expires.
 
     Rarely, rebalancing costs a lease: a slot moves to another group and back, and the client does not use
     it meanwhile. With its next call there, the client may have to register with the group again, and then
@@ -3686,7 +3724,7 @@ class Session(Remote):
 
     @property
     def state(self) -> str:
-        """The present state:
+        """The session's current state:
 
         - ``connected``
         - ``suspended``: no node is connected, or the cluster does not confirm a lease.
@@ -3697,12 +3735,12 @@ class Session(Remote):
         return self._find().state
 
     def states(self, *, timeout: Duration | None = None) -> Items[str]:
-        """Yields the present state, and then every change until the client is closed."""
+        """Yields the current state, and then every change until the client is closed."""
         return self._iterate(timeout, "states")
 
     def lose(self) -> None:
         """Loses the session at once, with all that it holds, as if the client had been cut off for too long.
-        For tests of programs. Any thread may call it.
+        Use it to test how a program handles a lost session. Any thread may call it.
         """
         return self._perform("lose")
 
@@ -3771,7 +3809,7 @@ class Locks(Acquirer[HeldLocks]):
 
 
 class KeyGrant(Fence):
-    """The lock of a key that this client holds; see :class:`Grant`."""
+    """A lock on a map key that this client holds; see :class:`Grant`."""
 
 
 class KeyLock(Acquirer[KeyGrant]):
@@ -3806,7 +3844,7 @@ class Term(Fence):
     @property
     def term(self) -> int:
         """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
-        requests, and have their receivers reject lower ones.
+        requests, and have their receivers reject lower tokens.
         """
         return self._find().term
 
@@ -3822,8 +3860,8 @@ class Task(Held, Generic[V]):
     and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
     does not count. If the lease is lost, ``task.lost`` is true then, and leaving the block raises
     SessionLost. If only the timeout expires, the block continues, and :attr:`lost` is true after it:
-    another worker may have the task. To choose another pause, or to give the task up, call :meth:`fail`
-    in the block.
+    another worker may have the task. To choose another retry delay, or to give the task up, call
+    :meth:`fail` in the block.
 
     Under asyncio, a block that awaits a cancelled helper has failed, unless the worker is cancelled too. Its
     ``CancelledError`` is then also an ``Exception``, so the worker's usual handler catches it.
@@ -3848,12 +3886,12 @@ class Task(Held, Generic[V]):
 
     @property
     def attempt(self) -> int:
-        """1 when the task is tried for the first time."""
+        """The number of this attempt, starting at 1."""
         return self._find().attempt
 
     @property
     def priority(self) -> int:
-        """The priority that it was submitted with."""
+        """The priority that the task was submitted with."""
         return self._find().priority
 
     @property
@@ -3865,8 +3903,8 @@ class Task(Held, Generic[V]):
 
     @property
     def state(self) -> str:
-        """As for other grants. It is also ``lost`` if the task was removed, or its timeout had expired, when
-        the worker finished or extended it.
+        """The lease state of this task, as for any grant. It is also ``lost`` if the worker, on finishing or
+        extending the task, found that it had been removed or had timed out.
         """
         return self._find().state
 
@@ -3887,8 +3925,8 @@ class Task(Held, Generic[V]):
         return self._call(timeout, "fail", retry_in, error=error)
 
     def extend(self, limit: Duration | None, *, timeout: Duration | None = None) -> bool:
-        """Sets a new timeout, in seconds from now; None: no timeout. Returns False if the worker does not
-        have the task any more.
+        """Sets a new timeout, in seconds from now, or removes the timeout if ``limit`` is None. Returns False
+        if the worker does not have the task any more.
         """
         return self._call(timeout, "extend", limit)
 
@@ -3954,16 +3992,16 @@ class Membership(Held, Generic[V, M, R]):
 
     def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
-        :meth:`leave`, as the methods below do.
+        :meth:`leave`, as the other methods of a membership do.
         """
         return self._call(timeout, "update", metadata)
 
     def receive(self, *, timeout: Duration | None = None) -> Message[M]:
-        """Waits for the next message to this member or to any, and returns it.
+        """Waits for the next message to this member or to any member, and returns it.
 
-        Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
-        to another one, and a message to this member waits until it comes back within its grace period. So a
-        message may be handled twice. A cancelled call leaves the message to the next one.
+        Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member
+        goes to another member, and a message to this member waits for it to rejoin within its grace period.
+        So a message may be handled twice. A cancelled call leaves the message for the next call.
         """
         return self._call(timeout, "receive")
 
@@ -3984,7 +4022,7 @@ class Membership(Held, Generic[V, M, R]):
 
 class Registration(Remote, Generic[V, M, R]):
     """A member that joins again whenever its membership is lost; see :meth:`Group.register`. Its calls wait
-    meanwhile. After the block they raise :class:`MembershipEnded`.
+    while it is rejoining. After the block they raise :class:`MembershipEnded`.
     """
 
     @property
@@ -3994,7 +4032,7 @@ class Registration(Remote, Generic[V, M, R]):
 
     @property
     def is_member(self) -> bool:
-        """Whether it is a member at this moment. Use it in a readiness check."""
+        """Whether this client is a member at this moment. Use it in a readiness check."""
         return self._find().is_member
 
     def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
@@ -4002,7 +4040,7 @@ class Registration(Remote, Generic[V, M, R]):
         return self._call(timeout, "update", metadata)
 
     def receive(self, *, timeout: Duration | None = None) -> Message[M]:
-        """Like :meth:`Membership.receive`, but goes on waiting after a lost session."""
+        """Like :meth:`Membership.receive`, but continues to wait after a lost session."""
         return self._call(timeout, "receive")
 
     def messages(self, *, timeout: Duration | None = None) -> Items[Message[M]]:
@@ -4026,8 +4064,8 @@ class Round(Held):
     """
 
     def leave(self, *, timeout: Duration | None = None) -> None:
-        """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
-        lost. A cancelled call has left.
+        """Leaves the round, and waits until all other parties have left or are lost. Raises SessionLost if
+        the lease is lost. If the call is cancelled, the client still leaves the round.
         """
         return self._call(timeout, "leave")
 
@@ -4064,7 +4102,7 @@ class KvLease(Held):
         return self._call(timeout, "revoke")
 
     def info(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> LeaseInfo | None:
-        """Returns how long the lease lasts, or None if it has ended."""
+        """Returns the lease's time to live and its remaining time, or None if it has ended."""
         return self._call(timeout, "info", read=read)
 
     def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:

@@ -55,7 +55,7 @@ func (h *Client) Primitives(ctx context.Context, options ...Option) iter.Seq2[Li
 var methodClient_Namespaces = method{path: "/quorate.v1.ClientService/Namespaces", lists: true}
 
 // Namespaces lists the namespaces that have primitives, ordered by name. Each item has Name, which is empty
-// for the default namespace, and Primitives, their number. That may be off while slots move.
+// for the default namespace, and Primitives, their number. That number may be inexact while slots move.
 //
 // Fails with [ErrPermissionDenied] without the right to read everything, and [ErrProtocolError] if a node
 // runs a release that cannot list namespaces.
@@ -74,10 +74,11 @@ var methodClient_DeleteNamespace = method{path: "/quorate.v1.ClientService/Delet
 //
 // Fails with [ErrPermissionDenied] at the first primitive for which the user lacks the right admin.
 //
-// Deleting a held primitive, here or by its Delete, notifies its holders within half a second. A holder lets
-// go when it releases its grant, and at the latest when its lease has no time left. A caller that deletes
-// what it has acquired itself lets go by that, even if it has passed the grant on. Calls that wait go on, in
-// a new order. They create the name again with its first settings, so a semaphore forgets a Resize.
+// Deleting a held primitive, here or by its Delete, notifies its holders within half a second. A holder gives
+// up its hold when it releases its grant, and at the latest when its lease has no time left. A caller that
+// deletes what it has acquired itself gives up its hold by deleting, even if it has passed the grant on.
+// Waiting calls keep waiting, in a new order. They create the name again with its initial settings, so a
+// semaphore forgets a Resize.
 //
 // Until the holders of a lock, semaphore or election have let go, TryAcquire gets nothing, Resize fails with
 // [ErrOverloaded], and calls with other settings or of another type wait. Until those of a map or group have,
@@ -170,7 +171,8 @@ func (h *HeldLocks) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
@@ -292,8 +294,9 @@ func (h MapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 
 // Check returns whether the entry's value has revision, where 0 means that there is no entry.
 //
-// As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only read. It
-// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
+// conditional on an entry that was only read. It changes nothing, causes no event, and needs only the right
+// to read. Needs feature level 15.
 func (h Map[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -382,8 +385,8 @@ func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *S
 // CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
 // values together may have 1 MiB encoded.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
-// bytes, that can take two more round trips.
+// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
+// from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
@@ -433,8 +436,8 @@ func (h MapSteps[K, V]) TTL(key K, options ...Option) OptionalStep[time.Duration
 	return OptionalStep[time.Duration]{s}
 }
 
-// TTL returns in how many seconds the entry expires: [Forever] if it stays, or ends with a session; nothing
-// if there is no entry.
+// TTL returns the seconds until the entry expires. Returns [Forever] if it is permanent or ends with a
+// session, and nothing if there is no entry.
 //
 // Options: [WithRead].
 func (h Map[K, V]) TTL(ctx context.Context, key K, options ...Option) (time.Duration, bool, error) {
@@ -514,8 +517,8 @@ func (h MapSteps[K, V]) WaitFor(keys []K) *Step[map[K]V] {
 
 // WaitFor waits until each of these keys has had an entry, and returns the values that it found.
 //
-// It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that share
-// their prefix. It may miss an entry that is removed again at once.
+// It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
+// their common prefix. It may miss an entry that is removed again at once.
 func (h Map[K, V]) WaitFor(ctx context.Context, keys []K) (map[K]V, error) {
 	return h.Step().WaitFor(keys).run(ctx)
 }
@@ -682,10 +685,10 @@ func (h MapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Map[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -798,7 +801,7 @@ func (h KeyGrantSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -819,7 +822,8 @@ func (h *KeyGrant) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *KeyGrant) ReleaseContext(ctx context.Context) (bool, error) {
@@ -930,7 +934,7 @@ func (h CounterSteps) GetAndAdd(n int64) *Step[int64] {
 	return s
 }
 
-// GetAndAdd adds n and returns the number before; see Add.
+// GetAndAdd adds n and returns the previous number; see Add.
 func (h Counter) GetAndAdd(ctx context.Context, n int64) (int64, error) {
 	return h.Step().GetAndAdd(n).run(ctx)
 }
@@ -973,10 +977,10 @@ func (h CounterSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Counter) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -995,7 +999,8 @@ func (h Counter) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Lock is one holder at a time among all clients of the cluster, first come, first served.
+// Lock is a distributed mutex: it has one holder at a time among all clients of the cluster, first come,
+// first served.
 //
 // Only the fencing token, Grant.Token, protects a resource outside the cluster: send it along, and have the
 // resource reject lower tokens. For co-located data, write in a transaction with the grant's Check.
@@ -1078,10 +1083,10 @@ func (h LockSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Lock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1146,7 +1151,7 @@ func (h GrantSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -1167,7 +1172,8 @@ func (h *Grant) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
@@ -1252,8 +1258,9 @@ func (h ValueSteps[V]) Check(revision int64) *Step[bool] {
 
 // Check returns whether the value has revision, where 0 means that it is unset.
 //
-// As a step of a transaction it fails otherwise, so the other steps depend on a value that was only read. It
-// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
+// conditional on a value that was only read. It changes nothing, causes no event, and needs only the right to
+// read. Needs feature level 15.
 func (h Value[V]) Check(ctx context.Context, revision int64) (bool, error) {
 	return h.Step().Check(revision).run(ctx)
 }
@@ -1301,7 +1308,7 @@ func (h ValueSteps[V]) Replace(value V, revision int64, options ...Option) *Step
 	return s
 }
 
-// Replace sets the value if it still has revision (0: unset). Returns whether it did.
+// Replace sets the value if it still has revision, where 0 means that it is unset. Returns whether it did.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Value[V]) Replace(ctx context.Context, value V, revision int64, options ...Option) (bool, error) {
@@ -1321,8 +1328,8 @@ func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool
 // CompareAndSet sets the value to new if it is old, where null also means unset. Returns whether it did. Both
 // values together may have 1 MiB encoded. To compare by revision, see Replace.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
-// bytes, that can take two more round trips.
+// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
+// from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Value[V]) CompareAndSet(ctx context.Context, old V, new V, options ...Option) (bool, error) {
@@ -1378,10 +1385,10 @@ func (h ValueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Value[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1526,9 +1533,9 @@ func (h SetSteps[K]) RetainAll(elements []K) *Step[int64] {
 	return s
 }
 
-// RetainAll removes all other elements and returns how many it removed. A command goes through up to 200
-// elements of one partition and is atomic. An element that is added meanwhile may stay. If the call fails,
-// some elements may have been removed.
+// RetainAll removes every element that is not in elements, and returns how many it removed. A command goes
+// through up to 200 elements of one partition and is atomic. An element that is added meanwhile may stay. If
+// the call fails, some elements may have been removed.
 func (h Set[K]) RetainAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().RetainAll(elements).run(ctx)
 }
@@ -1622,10 +1629,10 @@ func (h SetSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Set[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1648,8 +1655,8 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Elements are values like a map's. WithCapacity (from 1) limits their number if it is given when the queue
 // is created. Offering to a full queue fails with [ErrQueueFull] and changes nothing. A handle without
-// WithCapacity uses the queue as it is. Give it in every program: the first write creates the queue, even if
-// it is that of a taker. Configure changes it.
+// WithCapacity uses the queue as it is. Pass WithCapacity in every program, because the first write creates
+// the queue, even if that write is a Take. Configure changes the capacity.
 //
 // Poll and Take remove an element and deliver it to this caller only. If the call is cancelled, the element
 // returns to its place. **An element is lost** if the client dies, or loses its lease, after the queue has
@@ -1689,9 +1696,10 @@ func (h QueueSteps[V]) Configure(capacity int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the capacity for all clients; 0: no limit. Elements beyond it stay.
+// Configure changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
+// the queue.
 //
-// Handles that name this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with this capacity or an earlier one keep working. Needs feature level 13.
 func (h Queue[V]) Configure(ctx context.Context, capacity int64) error {
 	return h.Step().Configure(capacity).do(ctx)
 }
@@ -1815,8 +1823,8 @@ func (h Queue[V]) Elements(ctx context.Context, options ...Option) iter.Seq2[V, 
 var methodQueue_Watch = method{path: "/quorate.v1.QueueService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithPrevious", 4, "bool"}, {"WithProgress", 5, "bool"}}}
 
 // Watch watches the changes from now on. An element that is offered or returned is "put", one that is polled
-// or taken is "removed"; "cleared" means all. An event's key is the element's index, which grows along the
-// queue. The options are those of "watch".
+// or taken is "removed"; "cleared" means that all elements were removed. An event's key is the element's
+// index, which grows along the queue. The options are those of "watch".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h Queue[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[QueueEvent[V], error] {
@@ -1847,10 +1855,10 @@ func (h QueueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Queue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1975,7 +1983,7 @@ func (h ElectionSteps[V]) Anoint(candidate int64) *Step[bool] {
 }
 
 // Anoint makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-// has left the election, as the methods below do.
+// has left the election, as Promote, Demote and Evict do.
 func (h Election[V]) Anoint(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Anoint(candidate).run(ctx)
 }
@@ -2045,10 +2053,10 @@ func (h ElectionSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Election[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2096,7 +2104,7 @@ func (h TermSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -2117,7 +2125,8 @@ func (h *Term) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Term) ReleaseContext(ctx context.Context) (bool, error) {
@@ -2254,8 +2263,8 @@ func (h ListSteps[V]) Remove(value V) *Step[bool] {
 	return s
 }
 
-// Remove removes the first element that is value. Returns false if there is none. It searches as Index does,
-// and searches again if the element moved before it was removed.
+// Remove removes the first element that equals value. Returns false if there is none. It searches as Index
+// does, and searches again if the element moved before it was removed.
 func (h List[V]) Remove(ctx context.Context, value V) (bool, error) {
 	return h.Step().Remove(value).run(ctx)
 }
@@ -2269,8 +2278,8 @@ func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
 	return OptionalStep[int64]{s}
 }
 
-// Index returns the index of the first element from WithStart on that is value, or nothing. 1, 1.0 and true
-// differ; the order of dicts' keys does not matter.
+// Index returns the index of the first element from WithStart on that equals value, or nothing. The values 1,
+// 1.0 and true count as different; the order of dicts' keys does not matter.
 //
 // Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed. For a
 // value that contains a dict with several keys, the client reads the elements itself, like Slice.
@@ -2326,8 +2335,8 @@ var methodList_Watch = method{path: "/quorate.v1.ListService/Watch", position: 2
 // "cleared"; an event's key is the index at that moment. The options are those of "watch".
 //
 // With "initial", the elements come first, as "listed" events. Changes among those that are already listed
-// may come in between. So a copy stays correct if it applies each event at its index, and takes "listed" like
-// "inserted".
+// may come in between. So a copy stays correct if it applies each event at its index, and treats "listed"
+// like "inserted".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h List[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[ListEvent[V], error] {
@@ -2358,10 +2367,10 @@ func (h ListSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h List[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2389,17 +2398,19 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // changes outside the cluster, and reject lower tokens for the same task there.
 //
 // Workers get tasks with a higher WithPriority first, and those of equal priority in the order in which they
-// were submitted. A task that is returned takes its old place. From feature level 14 on, one that keeps
+// were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
 // failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its timeout
 // ends, and after its tenth lost worker.
 //
 // WithAttempts (from 1) limits how often a task may fail, if it is given when the queue is created. After
 // that the task is a dead letter: DeadLetters lists them, and Retry queues one again. Without it, a task is
-// tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Give it in every
-// program: the first write creates the queue, even if it is a worker's. Configure changes it.
+// tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Pass WithAttempts
+// in every program, because the first write creates the queue, even if that write is a worker's Take.
+// Configure changes the limit.
 //
-// A worker that is stopped, killed or partitioned has not failed. But a task may crash its workers: if
-// WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its Reason says so.
+// An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
+// its workers: if WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its
+// Reason says so.
 //
 // Tasks are values like a map's. Every call waits for the cluster and fails with QuorateError if that fails.
 // Read sets the consistency level of a read; the default is the handle's.
@@ -2493,8 +2504,8 @@ func (h WorkQueueSteps[V]) TryTake(options ...Option) OptionalStep[*Task[V]] {
 	return OptionalStep[*Task[V]]{s}
 }
 
-// TryTake is like Take, but returns nothing at once if no task is ready, if other workers wait, or if the
-// queue's limits permit none.
+// TryTake takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
+// queue's limits permit none. The arguments are those of Take.
 //
 // Options: [WithTimeLimit] ([Forever]: never).
 func (h WorkQueue[V]) TryTake(ctx context.Context, options ...Option) (*Task[V], bool, error) {
@@ -2527,8 +2538,9 @@ func (h WorkQueueSteps[V]) CompleteMany(tasks []*Task[V]) *Step[[]bool] {
 	return s
 }
 
-// CompleteMany completes tasks that this client took from this queue, 100 in a round trip. Returns for each
-// whether it did: see Complete. Fails with [ErrInvalidArgument] for a task of another queue or client.
+// CompleteMany completes tasks that this client took from this queue, up to 100 in one round trip. Returns
+// for each task whether it was completed; see Complete. Fails with [ErrInvalidArgument] for a task of another
+// queue or client.
 func (h WorkQueue[V]) CompleteMany(ctx context.Context, tasks []*Task[V]) ([]bool, error) {
 	return h.Step().CompleteMany(tasks).run(ctx)
 }
@@ -2542,10 +2554,10 @@ func (h WorkQueueSteps[V]) Configure(attempts int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
-// next failure on. Dead letters stay until you Retry them.
+// Configure changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
+// task from its next failure on. Dead letters stay until you Retry them.
 //
-// Handles that name this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
 func (h WorkQueue[V]) Configure(ctx context.Context, attempts int64) error {
 	return h.Step().Configure(attempts).do(ctx)
 }
@@ -2558,11 +2570,11 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// SetLimits limits what all workers together get from now on, and replaces the previous limits. Absent: no
-// limit.
+// SetLimits limits what all workers together get from now on, and replaces the previous limits. nothing means
+// no limit.
 //
 // - WithRate tasks start in WithPer seconds, at even intervals. Each attempt counts. After a pause, WithBurst
-// tasks may start together: by default one, and those of another 50 ms.
+// tasks may start together: by default one, plus as many as the rate allows in 50 ms.
 //
 // - Workers have at most WithRunning tasks at once. 0 pauses the queue. Workers keep what they have.
 //
@@ -2581,7 +2593,7 @@ func (h WorkQueueSteps[V]) Limits(options ...Option) *Step[WorkLimits] {
 	return s
 }
 
-// Limits returns what SetLimits has set.
+// Limits returns the queue's limits, as set by SetLimits.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) Limits(ctx context.Context, options ...Option) (WorkLimits, error) {
@@ -2627,7 +2639,8 @@ func (h WorkQueueSteps[V]) Get(id int64, options ...Option) OptionalStep[TaskInf
 	return OptionalStep[TaskInfo[V]]{s}
 }
 
-// Get returns what is known of a task, or nothing if there is none, for example because it is completed.
+// Get returns a task's value and state, or nothing if there is no such task, for example because it is
+// completed.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) Get(ctx context.Context, id int64, options ...Option) (TaskInfo[V], bool, error) {
@@ -2674,8 +2687,8 @@ func (h WorkQueueSteps[V]) Clear(options ...Option) OptionalStep[int64] {
 
 // Clear removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
 //
-// With WithWaitingOnly it removes only ready and delayed tasks, and returns their number. It takes a round
-// trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+// With WithWaitingOnly it removes only ready and delayed tasks, and returns their number. That takes one
+// round trip per 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
 //
 // Options: [WithWaitingOnly].
 func (h WorkQueue[V]) Clear(ctx context.Context, options ...Option) (int64, bool, error) {
@@ -2695,7 +2708,7 @@ func (h WorkQueue[V]) Tasks(ctx context.Context, options ...Option) iter.Seq2[Ta
 
 var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/DeadLetters", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// DeadLetters is like Tasks, for those that are not tried any more.
+// DeadLetters iterates over the dead letters, the tasks that are no longer retried, like Tasks.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) DeadLetters(ctx context.Context, options ...Option) iter.Seq2[TaskInfo[V], error] {
@@ -2707,8 +2720,8 @@ var methodWorkQueue_Watch = method{path: "/quorate.v1.WorkQueueService/Watch", p
 
 // Watch watches the changes from now on. A task that is submitted is "put". It is "removed" when it is
 // completed or removed, "returned" when it waits again after an attempt or a "retry", "died" when it becomes
-// a dead letter, and "expired" when its time to live ends; "cleared" means all. An event's key is the task's
-// id. The options are those of "watch".
+// a dead letter, and "expired" when its time to live ends; "cleared" means that all tasks were removed. An
+// event's key is the task's id. The options are those of "watch".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h WorkQueue[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[WorkQueueEvent[V], error] {
@@ -2739,10 +2752,10 @@ func (h WorkQueueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h WorkQueue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2811,8 +2824,8 @@ func (h TaskSteps[V]) Extend(limit time.Duration) *Step[bool] {
 	return s
 }
 
-// Extend sets a new timeout, from now; [Forever]: no timeout. Returns false if the worker does not have the
-// task any more.
+// Extend sets a new timeout, from now, or removes the timeout if limit is absent. Returns false if the worker
+// does not have the task any more.
 func (h *Task[V]) Extend(ctx context.Context, limit time.Duration) (bool, error) {
 	return h.Step().Extend(limit).run(ctx)
 }
@@ -2830,7 +2843,8 @@ func (h *Task[V]) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
@@ -2843,9 +2857,9 @@ func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 
 // Semaphore is a number of permits for all clients of the cluster, such as ten connections to a database.
 //
-// WithPermits is their number if this call creates the semaphore; without it there is one. Another handle
-// must give the same number or none. Resize changes the number later. Handles may then give the first number,
-// the current one or none.
+// WithPermits sets the total number of permits if this call creates the semaphore; the default is 1. Another
+// handle must give the same number or none. Resize changes the number later. Handles may then give the first
+// number, the current one or none.
 //
 // Each grant has a fencing token, permit.Token, higher than all earlier ones. Any task may hold several
 // grants, and only the grant itself releases its permits.
@@ -2878,9 +2892,9 @@ func (h SemaphoreSteps) Acquire(options ...Option) *Step[*Permit] {
 
 // Acquire waits until this many permits are free and no earlier call waits for some, and takes them.
 //
-// Fails with [ErrTooFewPermits] if the semaphore has fewer in all, [ErrSessionLost] if the lease is lost
+// Fails with [ErrTooFewPermits] if the semaphore has fewer in total, [ErrSessionLost] if the lease is lost
 // while waiting, and [ErrOverloaded] if too many calls wait. A cancelled call leaves neither a request nor a
-// grant behind, which may take up to a second.
+// grant behind; that cleanup may take up to a second.
 //
 // Options: [WithPermits] (Default: 1).
 func (h Semaphore) Acquire(ctx context.Context, options ...Option) (*Permit, error) {
@@ -2912,9 +2926,9 @@ func (h SemaphoreSteps) Configure(permits int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the number of all permits like Resize, whichever number this handle names.
+// Configure changes the total number of permits like Resize, whatever number this handle was opened with.
 //
-// Handles that name this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with this number or an earlier one keep working. Needs feature level 13.
 func (h Semaphore) Configure(ctx context.Context, permits int64) error {
 	return h.Step().Configure(permits).do(ctx)
 }
@@ -2928,8 +2942,8 @@ func (h SemaphoreSteps) Resize(permits int64) *Step[struct{}] {
 	return s
 }
 
-// Resize sets the number of all permits. Those that are held stay held, even if they are more. A call that
-// waits for more than there are now fails with [ErrTooFewPermits] when its turn comes.
+// Resize sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+// waiting call that asks for more than the new total fails with [ErrTooFewPermits] when its turn comes.
 func (h Semaphore) Resize(ctx context.Context, permits int64) error {
 	return h.Step().Resize(permits).do(ctx)
 }
@@ -2957,7 +2971,7 @@ func (h SemaphoreSteps) Counts(options ...Option) *Step[PermitCounts] {
 	return s
 }
 
-// Counts returns the numbers of all permits, of free ones, and of calls that wait.
+// Counts returns the total number of permits, the number of free permits, and the number of waiting calls.
 //
 // Options: [WithRead].
 func (h Semaphore) Counts(ctx context.Context, options ...Option) (PermitCounts, error) {
@@ -2997,10 +3011,10 @@ func (h SemaphoreSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Semaphore) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3035,7 +3049,7 @@ func (h PermitSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -3056,7 +3070,8 @@ func (h *Permit) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Permit) ReleaseContext(ctx context.Context) (bool, error) {
@@ -3119,10 +3134,10 @@ func (h ReadWriteLockSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h ReadWriteLock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3204,7 +3219,7 @@ func (h ReadGrantSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -3225,7 +3240,8 @@ func (h *ReadGrant) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *ReadGrant) ReleaseContext(ctx context.Context) (bool, error) {
@@ -3312,7 +3328,7 @@ func (h WriteGrantSteps) Check() *Step[bool] {
 	return s
 }
 
-// Check asks the cluster whether it is still held. Returns false if it is lost or released.
+// Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
 // Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
 // program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
@@ -3333,7 +3349,8 @@ func (h *WriteGrant) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *WriteGrant) ReleaseContext(ctx context.Context) (bool, error) {
@@ -3496,7 +3513,7 @@ func (h CounterMapSteps[K]) GetAndAdd(key K, n int64) *Step[int64] {
 	return s
 }
 
-// GetAndAdd adds n and returns the number before; see Add.
+// GetAndAdd adds n and returns the previous number; see Add.
 func (h CounterMap[K]) GetAndAdd(ctx context.Context, key K, n int64) (int64, error) {
 	return h.Step().GetAndAdd(key, n).run(ctx)
 }
@@ -3545,8 +3562,9 @@ func (h CounterMapSteps[K]) Discard(key K, options ...Option) *Step[int64] {
 	return s
 }
 
-// Discard subtracts up to WithN, from 1, from the number of key, but leaves none below 0. Removes the entry
-// when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0.
+// Discard subtracts up to WithN from the number of key, but does not take it below 0. WithN must be at least
+// 1. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not
+// above 0.
 //
 // Options: [WithN] (Default: 1).
 func (h CounterMap[K]) Discard(ctx context.Context, key K, options ...Option) (int64, error) {
@@ -3575,8 +3593,8 @@ func (h CounterMapSteps[K]) RemoveZeros() *Step[int64] {
 	return s
 }
 
-// RemoveZeros removes all entries whose number is 0 and returns how many. The time it takes depends on their
-// number only. A command removes up to 150 entries of one partition.
+// RemoveZeros removes all entries whose number is 0 and returns how many. The time that it takes depends only
+// on how many such entries there are. A command removes up to 150 entries of one partition.
 func (h CounterMap[K]) RemoveZeros(ctx context.Context) (int64, error) {
 	return h.Step().RemoveZeros().run(ctx)
 }
@@ -3709,10 +3727,10 @@ func (h CounterMapSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h CounterMap[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3775,8 +3793,8 @@ func (h MultimapSteps[K, V]) Get(key K, options ...Option) *Step[[]V] {
 	return s
 }
 
-// Get returns the values of key in the order in which they were put; none if it has none. Up to 1,000 values
-// and 256 KiB are read atomically; for more, see Values.
+// Get returns the values of key in the order in which they were put, or an empty list. Up to 1,000 values and
+// 256 KiB are read atomically; for more, see Values.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Get(ctx context.Context, key K, options ...Option) ([]V, error) {
@@ -4001,7 +4019,7 @@ var methodMultimap_Watch = method{path: "/quorate.v1.MultimapService/Watch", byB
 //
 // - "cleared": all values of the partition were removed at once.
 //
-// The options are those of "watch". Without "previous", events do not tell which value was removed.
+// The options are those of "watch". Without "previous", events do not say which value was removed.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious] (Default: true), [WithProgress].
 func (h Multimap[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[MultimapEvent[K, V], error] {
@@ -4032,10 +4050,10 @@ func (h MultimapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Multimap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -4156,7 +4174,8 @@ func (h GroupSteps[K, V]) Forget(id K) *Step[bool] {
 	return s
 }
 
-// Forget removes a lost member before its grace period ends. Returns false if it is present, or no member.
+// Forget removes a lost member before its grace period ends. Returns false if the member is not lost, or if
+// there is no such member.
 func (h Group[K, V]) Forget(ctx context.Context, id K) (bool, error) {
 	return h.Step().Forget(id).run(ctx)
 }
@@ -4172,7 +4191,7 @@ func (h GroupSteps[K, V]) Send(id K, value V) OptionalStep[Reply[K, V]] {
 }
 
 // Send sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-// nothing if there is no such member, or if it leaves before.
+// nothing if there is no such member, or if it leaves before acknowledging.
 //
 // The members' Receive delivers the messages to one member in the order in which they were sent. If the call
 // is cancelled, or the sender's lease is lost, a message that no member has received is not delivered.
@@ -4190,8 +4209,8 @@ func (h GroupSteps[K, V]) SendAny(value V) *Step[Reply[K, V]] {
 }
 
 // SendAny sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-// that has waited longest, and to another one if that leaves before it acknowledges. Waits if there is no
-// member.
+// that has waited longest, and to another member if that one leaves before it acknowledges. Waits if there is
+// no member.
 func (h Group[K, V]) SendAny(ctx context.Context, value V) (Reply[K, V], error) {
 	return h.Step().SendAny(value).run(ctx)
 }
@@ -4205,9 +4224,9 @@ func (h GroupSteps[K, V]) SendAll(value V) *Step[[]Reply[K, V]] {
 	return s
 }
 
-// SendAll sends a message to every present member, and waits until each has acknowledged it or left. Returns
-// the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may reach
-// the members in different orders.
+// SendAll sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+// Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
+// may reach the members in different orders.
 func (h Group[K, V]) SendAll(ctx context.Context, value V) ([]Reply[K, V], error) {
 	return h.Step().SendAll(value).run(ctx)
 }
@@ -4215,8 +4234,8 @@ func (h Group[K, V]) SendAll(ctx context.Context, value V) ([]Reply[K, V], error
 var methodGroup_Watch = method{path: "/quorate.v1.GroupService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithProgress", 4, "bool"}}}
 
 // Watch watches the changes from now on. An event's key is the member's id, and its value the "Member". The
-// kinds are "joined"; "updated": it has new metadata; "lost": its session ended and its grace period began;
-// "left". The options are those of "watch".
+// kinds are "joined", "updated" (the member has new metadata), "lost" (its session ended and its grace period
+// began) and "left". The options are those of "watch".
 //
 // Options: [After], [WithInitial], [WithProgress].
 func (h Group[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[GroupEvent[K, V], error] {
@@ -4247,10 +4266,10 @@ func (h GroupSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Group[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -4301,7 +4320,7 @@ func (h MembershipSteps[K, V]) Update(metadata V) *Step[struct{}] {
 }
 
 // Update replaces the metadata. Fails with [ErrSessionLost] if the lease is lost, and [ErrMembershipEnded]
-// after Leave, as the methods below do.
+// after Leave, as the other methods of a membership do.
 func (h *Membership[K, V]) Update(ctx context.Context, metadata V) error {
 	return h.Step().Update(metadata).do(ctx)
 }
@@ -4314,11 +4333,11 @@ func (h MembershipSteps[K, V]) Receive() *Step[Message[V]] {
 	return s
 }
 
-// Receive waits for the next message to this member or to any, and returns it.
+// Receive waits for the next message to this member or to any member, and returns it.
 //
-// Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes to
-// another one, and a message to this member waits until it comes back within its grace period. So a message
-// may be handled twice. A cancelled call leaves the message to the next one.
+// Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member goes
+// to another member, and a message to this member waits for it to rejoin within its grace period. So a
+// message may be handled twice. A cancelled call leaves the message for the next call.
 func (h *Membership[K, V]) Receive(ctx context.Context) (Message[V], error) {
 	return h.Step().Receive().run(ctx)
 }
@@ -4353,7 +4372,8 @@ func (h *Membership[K, V]) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Membership[K, V]) ReleaseContext(ctx context.Context) (bool, error) {
@@ -4521,7 +4541,7 @@ func (h SortedMapSteps[K, V]) Append(prefix K, value V, options ...Option) *Step
 
 // Append adds an entry with a new key, and returns the key: prefix and a number of 16 digits, as in
 // job-0000000000000042. Numbers only grow and are never used again, so the entries of a prefix are in the
-// order of their calls. Some numbers may be left out.
+// order of their calls. Some numbers may be skipped.
 //
 // WithTTL and WithSession are as in Put. If the call is cancelled, an entry of the session is removed again.
 // With several partitions, calls that overlap may become visible in another order.
@@ -4533,8 +4553,8 @@ func (h SortedMap[K, V]) Append(ctx context.Context, prefix K, value V, options 
 
 var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
-// Range iterates over keys and values from WithStart to before WithEnd, in order. Absent is no bound.
-// WithLimit is the most entries to return. WithReverse begins with the last one.
+// Range iterates over keys and values from WithStart to before WithEnd, in order. A bound of nothing leaves
+// that side open. WithLimit is the most entries to return. WithReverse begins with the last one.
 //
 // Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; Pages shows them with their
 // positions. An entry that exists throughout comes exactly once. Fails with [ErrDeleted] if the map is
@@ -4608,7 +4628,7 @@ func (h SortedMapSteps[K, V]) Count(options ...Option) *Step[int64] {
 }
 
 // Count returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those of
-// Range; Size counts all entries without that.
+// Range; Size counts all entries without reading any.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRead].
 func (h SortedMap[K, V]) Count(ctx context.Context, options ...Option) (int64, error) {
@@ -4624,11 +4644,11 @@ func (h SortedMapSteps[K, V]) RemoveRange(options ...Option) *Step[int64] {
 }
 
 // RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix. Returns how many
-// it removed. Fails with [ErrInvalidArgument] without an argument: see Clear.
+// it removed. Fails with [ErrInvalidArgument] if no argument is given; use Clear to remove everything.
 //
-// The entries are removed one by one, so others may see a part of the range. An entry that is added meanwhile
-// may stay. If the call fails or is cancelled, some entries may have been removed. The key space, client.kv,
-// removes a range atomically.
+// The entries are removed one by one, so other clients may see the range partly removed. An entry that is
+// added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
+// space, client.kv, removes a range atomically.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h SortedMap[K, V]) RemoveRange(ctx context.Context, options ...Option) (int64, error) {
@@ -4696,8 +4716,9 @@ func (h SortedMapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 
 // Check returns whether the entry's value has revision, where 0 means that there is no entry.
 //
-// As a step of a transaction it fails otherwise, so the other steps depend on an entry that was only read. It
-// changes nothing, causes no event, and needs only the right to read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
+// conditional on an entry that was only read. It changes nothing, causes no event, and needs only the right
+// to read. Needs feature level 15.
 func (h SortedMap[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -4786,8 +4807,8 @@ func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Opti
 // CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
 // values together may have 1 MiB encoded.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the cluster finds other
-// bytes, that can take two more round trips.
+// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
+// from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
@@ -4837,8 +4858,8 @@ func (h SortedMapSteps[K, V]) TTL(key K, options ...Option) OptionalStep[time.Du
 	return OptionalStep[time.Duration]{s}
 }
 
-// TTL returns in how many seconds the entry expires: [Forever] if it stays, or ends with a session; nothing
-// if there is no entry.
+// TTL returns the seconds until the entry expires. Returns [Forever] if it is permanent or ends with a
+// session, and nothing if there is no entry.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) TTL(ctx context.Context, key K, options ...Option) (time.Duration, bool, error) {
@@ -4918,8 +4939,8 @@ func (h SortedMapSteps[K, V]) WaitFor(keys []K) *Step[map[K]V] {
 
 // WaitFor waits until each of these keys has had an entry, and returns the values that it found.
 //
-// It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that share
-// their prefix. It may miss an entry that is removed again at once.
+// It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
+// their common prefix. It may miss an entry that is removed again at once.
 func (h SortedMap[K, V]) WaitFor(ctx context.Context, keys []K) (map[K]V, error) {
 	return h.Step().WaitFor(keys).run(ctx)
 }
@@ -5054,10 +5075,10 @@ func (h SortedMapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h SortedMap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5320,8 +5341,8 @@ func (h SortedSet[K]) Append(ctx context.Context, prefix K, options ...Option) (
 
 var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
-// Range iterates over the elements from WithStart to before WithEnd, in order. Absent is no bound. WithLimit
-// is the most elements to return. WithReverse begins with the last one.
+// Range iterates over the elements from WithStart to before WithEnd, in order. A bound of nothing leaves that
+// side open. WithLimit is the most elements to return. WithReverse begins with the last one.
 //
 // Elements are read in pages of up to 1,000, each atomically; Pages shows them with their positions. An
 // element that exists throughout comes exactly once. Fails with [ErrDeleted] if the set is deleted meanwhile.
@@ -5374,7 +5395,7 @@ func (h SortedSetSteps[K]) Count(options ...Option) *Step[int64] {
 }
 
 // Count returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-// Range; Size counts all elements without that.
+// Range; Size counts all elements without reading any.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRead].
 func (h SortedSet[K]) Count(ctx context.Context, options ...Option) (int64, error) {
@@ -5390,10 +5411,11 @@ func (h SortedSetSteps[K]) RemoveRange(options ...Option) *Step[int64] {
 }
 
 // RemoveRange removes the elements from WithStart to before WithEnd, or those with a prefix. Returns how many
-// it removed. Fails with [ErrInvalidArgument] without an argument: see Clear.
+// it removed. Fails with [ErrInvalidArgument] if no argument is given; use Clear to remove everything.
 //
-// Up to 200 elements of a partition disappear atomically, and more of them in parts. An element that is added
-// meanwhile may stay. If the call fails or is cancelled, some elements may have been removed.
+// Up to 200 elements of a partition disappear atomically, and a larger range is removed in batches. An
+// element that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
+// removed.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h SortedSet[K]) RemoveRange(ctx context.Context, options ...Option) (int64, error) {
@@ -5487,9 +5509,9 @@ func (h SortedSetSteps[K]) RetainAll(elements []K) *Step[int64] {
 	return s
 }
 
-// RetainAll removes all other elements and returns how many it removed. A command goes through up to 200
-// elements of one partition and is atomic. An element that is added meanwhile may stay. If the call fails,
-// some elements may have been removed.
+// RetainAll removes every element that is not in elements, and returns how many it removed. A command goes
+// through up to 200 elements of one partition and is atomic. An element that is added meanwhile may stay. If
+// the call fails, some elements may have been removed.
 func (h SortedSet[K]) RetainAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().RetainAll(elements).run(ctx)
 }
@@ -5571,10 +5593,10 @@ func (h SortedSetSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h SortedSet[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5596,7 +5618,7 @@ func (h SortedSet[K]) Position(ctx context.Context) (Position, bool, error) {
 // Latch is a count that clients count down, while others wait until it is 0: "continue when all five have
 // started".
 //
-// Count is the first count if this call creates the latch; without it that is 1. Another handle must give the
+// Count sets the initial count if this call creates the latch; the default is 1. Another handle must give the
 // same number or none. A latch stays open once its count is 0, until Reset.
 type Latch struct{ handle }
 
@@ -5673,8 +5695,8 @@ func (h LatchSteps) Configure(count int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the first count, which Reset restores. A latch that was counted down or reset keeps its
-// present count until then.
+// Configure changes the initial count, which Reset restores. A latch that was counted down or reset keeps its
+// current count until then.
 //
 // Handles that name this value or an earlier one keep working. Needs feature level 13.
 func (h Latch) Configure(ctx context.Context, count int64) error {
@@ -5689,7 +5711,8 @@ func (h LatchSteps) Reset(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// Reset sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
+// Reset sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count is
+// 0.
 //
 // Options: [WithCount].
 func (h Latch) Reset(ctx context.Context, options ...Option) error {
@@ -5719,10 +5742,10 @@ func (h LatchSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Latch) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5744,15 +5767,15 @@ func (h Latch) Position(ctx context.Context) (Position, bool, error) {
 // Barrier is a barrier at which a fixed number of parties wait for each other. Each call is a party, even if
 // several come from one client.
 //
-// Wait returns once Parties calls wait, and the next ones wait for each other again. Enter and Leave are for
-// work in rounds: all begin together, and all have finished before any continues.
+// Wait returns once Parties calls wait, and the barrier then starts over for later calls. Enter and Leave are
+// for work in rounds: all begin together, and all have finished before any continues.
 //
-// Parties is their number if this call creates the barrier; without it that is 2. Another handle must give
-// the same number or none. Configure changes it.
+// Parties sets the number of parties if this call creates the barrier; the default is 2. Another handle must
+// give the same number or none. Configure changes it.
 //
 // If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
 // *broken*: all waiting calls raise [ErrBrokenBarrier], and so do later ones until Reset. A cancelled call
-// breaks nothing. Rounds are never broken: a party that is lost has left.
+// breaks nothing. Rounds are never broken: a party that is lost counts as having left.
 type Barrier struct{ handle }
 
 // Barrier: returns a [Barrier], without I/O.
@@ -5797,8 +5820,8 @@ func (h BarrierSteps) Enter() *Step[*Round] {
 	return s
 }
 
-// Enter: while a round runs, calls wait for the next one. Fails with what Wait does, except
-// [ErrBrokenBarrier]. A cancelled call leaves no party behind, which may take up to a second.
+// Enter: while a round is in progress, further calls wait for the next round. Fails with what Wait does,
+// except [ErrBrokenBarrier]. A cancelled call leaves no party behind, which may take up to a second.
 func (h Barrier) Enter(ctx context.Context) (*Round, error) {
 	return h.Step().Enter().run(ctx)
 }
@@ -5812,8 +5835,8 @@ func (h BarrierSteps) Configure(parties int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the number of parties for all clients. If that many or more wait, they all pass. A round
-// that has begun keeps its parties.
+// Configure changes the number of parties for all clients. If at least that many calls are waiting, they all
+// return. A round that has begun keeps its parties.
 //
 // Handles that name this value or an earlier one keep working. Needs feature level 13.
 func (h Barrier) Configure(ctx context.Context, parties int64) error {
@@ -5841,7 +5864,7 @@ func (h BarrierSteps) Reset() *Step[struct{}] {
 	return s
 }
 
-// Reset repairs the barrier. Calls that wait raise [ErrBrokenBarrier].
+// Reset repairs the barrier. Calls that are waiting raise [ErrBrokenBarrier].
 func (h Barrier) Reset(ctx context.Context) error {
 	return h.Step().Reset().do(ctx)
 }
@@ -5869,7 +5892,7 @@ func (h BarrierSteps) Waiting(options ...Option) *Step[int64] {
 	return s
 }
 
-// Waiting returns how many calls of Wait wait.
+// Waiting returns the number of calls of Wait that are currently waiting.
 //
 // Options: [WithRead].
 func (h Barrier) Waiting(ctx context.Context, options ...Option) (int64, error) {
@@ -5914,10 +5937,10 @@ func (h BarrierSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Barrier) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5952,8 +5975,8 @@ func (h RoundSteps) Leave() *Step[struct{}] {
 	return s
 }
 
-// Leave leaves, and waits until all other parties have left or are lost. Fails with [ErrSessionLost] if the
-// lease is lost. A cancelled call has left.
+// Leave leaves the round, and waits until all other parties have left or are lost. Fails with
+// [ErrSessionLost] if the lease is lost. If the call is cancelled, the client still leaves the round.
 func (h *Round) Leave(ctx context.Context) error {
 	return h.Step().Leave().do(ctx)
 }
@@ -5971,15 +5994,16 @@ func (h *Round) Release() (bool, error) {
 	return h.briefly(h.ReleaseContext)
 }
 
-// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
+// released.
 //
 // If the call is cancelled, the release continues in the background.
 func (h *Round) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
 
-// IDGenerator: numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
-// generator is deleted, the next one of its name continues after them.
+// IDGenerator: generates numbers that no other call ever gets, in any session and after any restart: 1, 2, 3,
+// … If the generator is deleted, a new generator with the same name continues after these numbers.
 //
 // The handle fetches WithBlock ids at once, by default 1,000, and Next returns most of them without waiting
 // for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of several
@@ -6069,10 +6093,10 @@ func (h IDGeneratorSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h IDGenerator) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6091,11 +6115,11 @@ func (h IDGenerator) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Log: entries in the order of their appends, which all clients can read, and read again.
+// Log is an append-only sequence of entries, which all clients can read any number of times.
 //
-// An entry has an index, from 0, which never changes. Read reads what is there, and Tail also follows new
-// entries. Consume does so for a named consumer, whose position the cluster remembers: after a restart of the
-// program, or of the whole cluster, it resumes where it stopped.
+// An entry has an index, from 0, which never changes. Read reads the existing entries, and Tail also follows
+// new entries. Consume does so for a named consumer, whose position the cluster remembers: after a restart of
+// the program, or of the whole cluster, it resumes where it stopped.
 //
 // A log grows until it is trimmed: Retain limits the number, the size or the age of the entries, and Trim
 // removes the first ones. Neither waits for slow consumers. A consumer that has missed entries fails with
@@ -6160,7 +6184,7 @@ func (h LogSteps[V]) Get(index int64, options ...Option) OptionalStep[LogEntry[V
 	return OptionalStep[LogEntry[V]]{s}
 }
 
-// Get returns an entry, or nothing if it is removed or not there yet.
+// Get returns the entry at index, or nothing if it was removed or has not been appended yet.
 //
 // Options: [WithRead].
 func (h Log[V]) Get(ctx context.Context, index int64, options ...Option) (LogEntry[V], bool, error) {
@@ -6181,12 +6205,12 @@ func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 
 var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, cursor: newLogCursor, options: []parameter{{"WithFrom", 2, "int"}}}
 
-// Tail is like Read, and follows new entries as they are appended. Fails with [ErrEntriesMissed] if it reads
-// too slowly, [ErrCompacted] if the cluster is restored from a backup, and [ErrDeleted] if the log is
-// deleted, at the latest when it is written again.
+// Tail iterates over the entries like Read, and then waits for new entries as they are appended. Fails with
+// [ErrEntriesMissed] if it reads too slowly, [ErrCompacted] if the cluster is restored from a backup, and
+// [ErrDeleted] if the log is deleted, at the latest when it is written again.
 //
-// Without WithFrom: only with entries that are appended after the loop has begun, which may be later than
-// this call.
+// If WithFrom is absent, it yields only entries that are appended after the loop has begun, which may be
+// later than this call.
 //
 // Options: [WithFrom].
 func (h Log[V]) Tail(ctx context.Context, options ...Option) iter.Seq2[LogEntry[V], error] {
@@ -6196,7 +6220,8 @@ func (h Log[V]) Tail(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 
 var methodLog_Consume = method{path: "/quorate.v1.LogService/Consume", pulls: true, cursor: newLogCursor, options: []parameter{{"WithFrom", 3, "int"}}}
 
-// Consume is like Tail, from the saved position of a consumer; a new one begins at WithFrom.
+// Consume follows the log like Tail, starting at a consumer's saved position. A new consumer starts at
+// WithFrom.
 //
 // Asking for the next entry means that the last one is done. The position is saved whenever the consumer has
 // read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again; Save saves
@@ -6223,8 +6248,9 @@ func (h LogSteps[V]) Save(consumer string, next int64, options ...Option) *Step[
 	return s
 }
 
-// Save saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-// WithBack is true: then the consumer gets entries again. Stop it first, or it overwrites this.
+// Save saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+// unless WithBack is true: then the consumer gets entries again. Stop the consumer first, or it overwrites
+// this position.
 //
 // Options: [WithBack].
 func (h Log[V]) Save(ctx context.Context, consumer string, next int64, options ...Option) error {
@@ -6307,8 +6333,8 @@ func (h LogSteps[V]) Retain(options ...Option) *Step[struct{}] {
 }
 
 // Retain sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-// age; absent: no limit. The first entries are removed when one of these is exceeded. Size and age may be
-// exceeded by 3 % for a while, and the last entry is never too large.
+// age. nothing means no limit. The first entries are removed when one of these is exceeded. Size and age may
+// be exceeded by 3 % for a while, and the size limit never removes the last entry.
 //
 // Options: [WithEntries], [WithSize], [WithAge] ([Forever]: never).
 func (h Log[V]) Retain(ctx context.Context, options ...Option) error {
@@ -6379,10 +6405,10 @@ func (h LogSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Log[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6403,10 +6429,10 @@ func (h Log[V]) Position(ctx context.Context) (Position, bool, error) {
 
 // Machine is a replicated state machine of your own class; see StateMachine.
 //
-// WithKind is the class, or its name, which stands for its version 1; "Seats:2" is another one. The nodes
-// must have it: quorate serve --machine MODULE. The first call creates the machine. With a class of a higher
-// version than the machine's, the first command upgrades it, once all nodes know that version. Without
-// WithKind you use the machine as it is.
+// WithKind is the class, or its name, which stands for its version 1; "Seats:2" selects version 2. The nodes
+// must have loaded the class: quorate serve --machine MODULE. The first call creates the machine. With a
+// class of a higher version than the machine's, the first command upgrades it, once all nodes know that
+// version. Without WithKind you use the machine as it is.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // command takes effect exactly once, however often the client has to send it. [ErrCommandRefused] has the
@@ -6486,7 +6512,7 @@ func (h MachineSteps[K, V]) Version(options ...Option) *Step[int64] {
 	return s
 }
 
-// Version returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+// Version returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
 //
 // Options: [WithRead].
 func (h Machine[K, V]) Version(ctx context.Context, options ...Option) (int64, error) {
@@ -6514,7 +6540,8 @@ func (h MachineSteps[K, V]) Retry(id int64) *Step[bool] {
 }
 
 // Retry runs a failed timer or hook again, after an upgrade to the version of WithKind. Returns false if no
-// failed call has this id. If it fails again, it is kept, and this raises its error.
+// failed call has this id. If the call fails again, it stays in the list of failed calls, and this method
+// raises its error.
 func (h Machine[K, V]) Retry(ctx context.Context, id int64) (bool, error) {
 	return h.Step().Retry(id).run(ctx)
 }
@@ -6567,10 +6594,10 @@ func (h MachineSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Machine[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6597,7 +6624,7 @@ func (h Machine[K, V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // A node made with WithSession lives as long as this client's session, like such an entry of a map, and has
 // no children. With WithSequential the cluster adds a new number to the name. Programs written for ZooKeeper
-// build locks and elections from both; Quorate has types of their own for these.
+// build locks and elections from these two options; Quorate has dedicated types for both.
 //
 // The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
 // depth.
@@ -6642,7 +6669,7 @@ func (h TreeSteps[V]) Create(path string, options ...Option) OptionalStep[string
 // is lost meanwhile. If it is cancelled, the node is removed again.
 //
 // - WithSequential adds a number of 16 digits to the path, so that the node is always new. Numbers only grow
-// in a tree, and are never used again; some may be left out.
+// in a tree, and are never used again; some may be skipped.
 //
 // Options: [WithValue], [WithRecursive], [WithSession], [WithSequential].
 func (h Tree[V]) Create(ctx context.Context, path string, options ...Option) (string, bool, error) {
@@ -6749,8 +6776,8 @@ func (h TreeSteps[V]) Remove(path string, options ...Option) *Step[bool] {
 // Remove removes a node, with WithRevision only if its value still has it. Returns whether it did.
 //
 // WithRecursive also removes all nodes below. Otherwise [ErrHasChildren] is raised if there are any. Up to
-// 150 nodes disappear atomically; more of them in parts, from the end, so that no node is ever without its
-// parent. If the call fails or is cancelled then, some may have been removed.
+// 150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no node is
+// ever without its parent. If the call fails or is cancelled then, some may have been removed.
 //
 // Options: [WithRecursive], [WithRevision].
 func (h Tree[V]) Remove(ctx context.Context, path string, options ...Option) (bool, error) {
@@ -6844,10 +6871,10 @@ func (h TreeSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Tree[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6871,12 +6898,12 @@ func (h Tree[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
 // Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
-// grows. Some numbers are left out. The changes of a transaction have the same revision.
+// grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 //
 // Every earlier revision can be read until the history is compacted: with Compact, or automatically with
 // KeepHistory. Without either, the history grows with every change. Reading an earlier revision than the
-// oldest one fails with [ErrCompacted], which names that one. So does a revision from before the key space
-// was created, such as one of a deleted key space of the same name.
+// oldest one fails with [ErrCompacted], which names the oldest revision. So does reading a revision from
+// before the key space was created, such as one of a deleted key space of the same name.
 //
 // Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 //
@@ -7014,8 +7041,8 @@ func (h KVSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
 	return s
 }
 
-// Remove removes the entry if there is one, with WithRevision only if it still has that. Returns whether it
-// did.
+// Remove removes the entry if there is one, and returns whether it did. With WithRevision, it does so only if
+// the entry was last changed at that revision.
 //
 // Options: [WithRevision].
 func (h KV[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, error) {
@@ -7046,8 +7073,8 @@ func (h KV[K, V]) Transact(ctx context.Context, checks []Check[K, V], then []KVS
 
 var methodKv_Range = method{path: "/quorate.v1.KvService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithRevision", 4, "int"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
-// Range iterates over keys and values from WithStart to before WithEnd, in order. Absent is no bound.
-// WithLimit is the most entries to return. WithReverse begins with the last one.
+// Range iterates over keys and values from WithStart to before WithEnd, in order. A bound of nothing is open.
+// WithLimit is the maximum number of entries to return. WithReverse begins with the last entry.
 //
 // All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are
 // read in pages, so [ErrCompacted] is raised if that revision is compacted meanwhile.
@@ -7060,7 +7087,7 @@ func (h KV[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2[Pair[K
 
 var methodKv_Prefix = method{path: "/quorate.v1.KvService/Prefix", reads: true, lists: true, options: []parameter{{"WithRevision", 3, "int"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
-// Prefix iterates over the entries whose keys begin with prefix and are of its type, like Range.
+// Prefix iterates over the entries whose keys begin with prefix and have the same type as prefix, like Range.
 //
 // Options: [WithRevision], [WithLimit], [WithReverse], [WithRead].
 func (h KV[K, V]) Prefix(ctx context.Context, prefix K, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -7183,8 +7210,8 @@ func (h KVSteps[K, V]) Compact(revision int64) *Step[struct{}] {
 }
 
 // Compact discards the history before revision. Earlier revisions can no longer be read, and no watch can
-// begin there. Does nothing if that is so already. Fails with [ErrCommandRefused] for a later revision than
-// the current one.
+// begin there. Does nothing if that history is already discarded. Fails with [ErrCommandRefused] for a later
+// revision than the current one.
 func (h KV[K, V]) Compact(ctx context.Context, revision int64) error {
 	return h.Step().Compact(revision).do(ctx)
 }
@@ -7198,8 +7225,8 @@ func (h KVSteps[K, V]) KeepHistory(seconds time.Duration) *Step[struct{}] {
 	return s
 }
 
-// KeepHistory sets for how many seconds earlier revisions are kept. The key space then compacts itself, a
-// little later. With [Forever]: only Compact removes revisions.
+// KeepHistory sets for how many seconds earlier revisions are kept. The key space then compacts older
+// revisions automatically, with a short delay. With nothing, only Compact removes revisions.
 func (h KV[K, V]) KeepHistory(ctx context.Context, seconds time.Duration) error {
 	return h.Step().KeepHistory(seconds).do(ctx)
 }
@@ -7259,10 +7286,10 @@ func (h KVSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h KV[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -7342,7 +7369,7 @@ func (h KVLeaseSteps[K]) Info(options ...Option) OptionalStep[LeaseInfo] {
 	return OptionalStep[LeaseInfo]{s}
 }
 
-// Info returns how long the lease lasts, or nothing if it has ended.
+// Info returns the lease's time to live and its remaining time, or nothing if it has ended.
 //
 // Options: [WithRead].
 func (h KVLease[K]) Info(ctx context.Context, options ...Option) (LeaseInfo, bool, error) {
@@ -7520,8 +7547,8 @@ func (h Etcd) Transact(ctx context.Context, checks []EtcdCheck, then []EtcdStep,
 var methodEtcd_Range = method{path: "/quorate.v1.EtcdService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "bytes"}, {"WithEnd", 3, "bytes"}, {"WithPrefix", 4, "bytes"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
 
 // Range iterates over the entries from WithStart to before WithEnd, or over those whose keys begin with
-// WithPrefix, in order. Absent is no bound. WithLimit is the most entries to return. WithReverse begins with
-// the last one.
+// WithPrefix, in order. A bound of nothing is open. WithLimit is the maximum number of entries to return.
+// WithReverse begins with the last entry.
 //
 // All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are
 // read in pages, so [ErrCompacted] is raised five seconds after that revision was compacted.
@@ -7590,8 +7617,8 @@ func (h EtcdSteps) Renew(lease int64) *Step[bool] {
 	return s
 }
 
-// Renew starts the lease's time to live again. Returns false if it has ended. An outage of the cluster, such
-// as a leader change, also starts it again, up to five minutes.
+// Renew restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
+// such as a leader change, also restarts the time to live, but grants at most five minutes.
 func (h Etcd) Renew(ctx context.Context, lease int64) (bool, error) {
 	return h.Step().Renew(lease).run(ctx)
 }
@@ -7605,8 +7632,8 @@ func (h EtcdSteps) Revoke(lease int64) *Step[bool] {
 	return s
 }
 
-// Revoke ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
-// several. Returns false if it had ended.
+// Revoke ends the lease and waits until all its entries are removed. Up to 245 entries are removed at one
+// revision; more take several revisions. Returns false if the lease had already ended.
 func (h Etcd) Revoke(ctx context.Context, lease int64) (bool, error) {
 	return h.Step().Revoke(lease).run(ctx)
 }
@@ -7620,7 +7647,7 @@ func (h EtcdSteps) Lease(lease int64, options ...Option) OptionalStep[EtcdLease]
 	return OptionalStep[EtcdLease]{s}
 }
 
-// Lease returns how long the lease lasts, or nothing if it has ended.
+// Lease returns the lease's time to live and its remaining time, or nothing if it has ended.
 //
 // Options: [WithRead].
 func (h Etcd) Lease(ctx context.Context, lease int64, options ...Option) (EtcdLease, bool, error) {
@@ -7729,10 +7756,10 @@ func (h EtcdSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until those have let go. Deleting a map or a
-// group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive. Partitions are
-// deleted one after the other. If the call is cancelled, the deletion continues in the background. Fails with
-// [ErrTypeMismatch] if the name has another type.
+// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
+// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
+// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+// background. Fails with [ErrTypeMismatch] if the name has another type.
 func (h Etcd) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }

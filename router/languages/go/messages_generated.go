@@ -150,13 +150,13 @@ func getHeldLocks(m field, to **HeldLocks) {
 type Listing struct {
 	Name string
 
-	// The name of the client's method that opens it, such as "map".
+	// The primitive's type, as the name of the client's method that opens it, such as "map".
 	Type string
 
-	// The revision at which it was created.
+	// The revision at which the primitive was created.
 	Created int64
 
-	// 0 for a primitive that is not partitioned.
+	// The number of partitions; 0 for a primitive that is not partitioned.
 	Partitions int64
 }
 
@@ -177,10 +177,10 @@ func getListing(m field, it *Listing) {
 
 // Namespace is a namespace in the list of Namespaces.
 type Namespace struct {
-	// Empty for the default namespace.
+	// The namespace's name; empty for the default namespace.
 	Name string
 
-	// How many primitives it has.
+	// The number of primitives in the namespace.
 	Primitives int64
 }
 
@@ -201,7 +201,7 @@ const transactRequestAcrossGroups = 3
 
 // Entry is the value of a key, with its revisions and expiry.
 type Entry[V any] struct {
-	// A [ErrUnreadable] if the stored bytes are not a valid value.
+	// The entry's value, or a [ErrUnreadable] if the stored bytes cannot be decoded.
 	Value V
 
 	// The revision of the change that set the value. It only grows.
@@ -210,10 +210,10 @@ type Entry[V any] struct {
 	// The revision of the change that created the entry.
 	Created int64
 
-	// When the entry expires, in the group's log time in ms; absent: never.
+	// When the entry expires, in milliseconds of the group's log time, or nothing if it never does.
 	Expires *int64
 
-	// The number of the session that the entry ends with; absent: it is not bound to a session.
+	// The number of the session that the entry ends with, or nothing if it is not bound to a session.
 	Session *int64
 }
 
@@ -239,7 +239,7 @@ type Added struct {
 	// Whether this call counted the member.
 	IsNew bool
 
-	// The entry's number after the call.
+	// The entry's integer value after the call.
 	Count int64
 }
 
@@ -321,7 +321,7 @@ func getHolder(m field, it *Holder) {
 	}
 }
 
-// KeyGrant is the lock of a key that this client holds; see Grant.
+// KeyGrant is a lock on a map key that this client holds; see Grant.
 type KeyGrant struct {
 	Lease
 
@@ -614,7 +614,7 @@ func getTerm(m field, to **Term) {
 
 // Leadership is the leader of an election, and the candidates who wait.
 type Leadership[V any] struct {
-	// Absent if there is no leader.
+	// The current leader, or nothing if there is none.
 	Leader *Candidate[V]
 
 	// The leader's fencing token, which grows with each leader; 0 if there is no leader.
@@ -637,7 +637,7 @@ func getLeadership[V any](m field, it *Leadership[V]) {
 	}
 }
 
-// Candidate is a candidate in an election; the leader is one, too.
+// Candidate is a candidate in an election; the leader is also a candidate.
 type Candidate[V any] struct {
 	// Identifies this candidacy: the revision at which it began.
 	ID int64
@@ -784,10 +784,10 @@ type Task[V any] struct {
 	// The task's number, which Submit returned.
 	ID int64
 
-	// 1 when the task is tried for the first time.
+	// The number of this attempt, starting at 1.
 	Attempt int64
 
-	// The priority that it was submitted with.
+	// The priority that the task was submitted with.
 	Priority int64
 
 	rawValue []byte
@@ -827,15 +827,15 @@ func getTask[V any](m field, to **Task[V]) {
 
 // WorkLimits is the limits of a work queue; see SetLimits.
 type WorkLimits struct {
-	// This many tasks start in WithPer seconds; absent: any number.
+	// The most tasks that start in WithPer seconds, or nothing for no limit.
 	Rate *int64
 
 	Per *time.Duration
 
-	// This many may start together after a pause.
+	// The most tasks that may start together after a pause.
 	Burst *int64
 
-	// Workers have at most this many tasks at once; absent: any number.
+	// The most tasks that all workers together may have at once, or nothing for no limit.
 	Running *int64
 }
 
@@ -858,12 +858,12 @@ func getWorkLimits(m field, it *WorkLimits) {
 type TaskInfo[V any] struct {
 	ID int64
 
-	// A [ErrUnreadable] if the bytes are not a valid value.
+	// The task's value, or a [ErrUnreadable] if the stored bytes cannot be decoded.
 	Value V
 
 	Priority int64
 
-	// How often a worker got it.
+	// How many times a worker has taken the task.
 	Attempts int64
 
 	// "ready", "delayed", "assigned" to a worker, or "dead".
@@ -876,7 +876,7 @@ type TaskInfo[V any] struct {
 	Reason string
 
 	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
-	// ended without one, in a transaction's result, and below feature level 13.
+	// ended without an error, if this object is a transaction's result, or below feature level 13.
 	Error string
 }
 
@@ -916,10 +916,10 @@ type WorkStats struct {
 	// Workers that wait for a task.
 	Waiting int64
 
-	// All tasks since the queue was created.
+	// The number of tasks submitted since the queue was created.
 	Submitted int64
 
-	// The number of those that a worker completed.
+	// The number of tasks completed since the queue was created.
 	Completed int64
 }
 
@@ -1036,10 +1036,10 @@ func getPermit(m field, to **Permit) {
 
 // PermitCounts is the numbers of a semaphore's permits at one moment.
 type PermitCounts struct {
-	// All permits, free or taken.
+	// The total number of permits, free or taken.
 	Limit int64
 
-	// The free ones.
+	// The number of free permits.
 	Available int64
 
 	// The number of calls that wait.
@@ -1147,7 +1147,7 @@ type ReadWriteHolder struct {
 	// The grant's fencing token.
 	Token int64
 
-	// Whether it holds the lock for writing.
+	// Whether this holder has the lock for writing.
 	Writes bool
 }
 
@@ -1334,7 +1334,7 @@ func getMessage[V any](m field, it *Message[V]) {
 
 // Member is a member of a group.
 type Member[K comparable, V any] struct {
-	// Chosen by the client that joined.
+	// The member's id, chosen by the client that joined.
 	ID K
 
 	// The data that the client gave about itself, such as its address.
@@ -1614,13 +1614,13 @@ func getRound(m field, to **Round) {
 
 // LogEntry is an entry of a log.
 type LogEntry[V any] struct {
-	// Its place in the log, from 0. It never changes.
+	// The entry's position in the log, counted from 0. It never changes.
 	Index int64
 
-	// A [ErrUnreadable] if the bytes are not a valid value.
+	// The entry's value, or a [ErrUnreadable] if the stored bytes cannot be decoded.
 	Value V
 
-	// The revision of its append.
+	// The revision at which the entry was appended.
 	Revision int64
 }
 
@@ -1652,7 +1652,7 @@ type LogInfo struct {
 
 	MaxBytes *int64
 
-	// The retention limits, see Retain; absent: no limit.
+	// The retention limits, as set by Retain. nothing means no limit.
 	MaxAge *time.Duration
 }
 
@@ -1735,14 +1735,14 @@ func getLogEvent[V any](m field, it *LogEvent[V]) {
 
 // FailedCall is a timer or a call of session_ended that has failed, and changed nothing.
 type FailedCall[V any] struct {
-	// Its number in its state machine, for Retry and Drop.
+	// The call's id within its state machine. Pass it to Retry or Drop.
 	ID int64
 
 	Method string
 
 	Arguments []V
 
-	// When it failed, in milliseconds since 1970. The nodes logged its error then.
+	// The time of the failure, in Unix milliseconds. Use it to find the error in the nodes' logs.
 	UnixMs int64
 }
 
@@ -1890,7 +1890,7 @@ func getTreeEvent[V any](m field, it *TreeEvent[V]) {
 
 // KVEntry is the value of a key, with its revisions and its lease.
 type KVEntry[V any] struct {
-	// A [ErrUnreadable] if the stored bytes are not a valid value.
+	// The entry's value, or a [ErrUnreadable] if the stored bytes are not a valid value.
 	Value V
 
 	// The revision of the change that set the value: etcd's ModRevision.
@@ -1899,7 +1899,7 @@ type KVEntry[V any] struct {
 	// The revision of the change that created the entry: etcd's CreateRevision.
 	Created int64
 
-	// How often the value was set since then, from 1 on: etcd's Version.
+	// How often the value was set since the entry was created, counting from 1: etcd's Version.
 	Changes int64
 
 	// The number of the lease with which the entry ends, or nothing.
@@ -1925,28 +1925,29 @@ func getKvEntry[V any](m field, it *KVEntry[V]) {
 
 // Check is a condition of a transaction about the entry of WithKey: Check("mode", revision=7).
 //
-// Give at least one of the others; all of them have to hold. Relation says how the entry's own numbers relate
-// to the given ones: =, !=, < or >. So Check("mode", changes=5, relation="<") holds if the entry was set less
-// than five times. If there is no entry, its numbers are 0.
+// Give at least one condition besides WithKey; all given conditions have to hold. Relation says how the
+// entry's own numbers relate to the given ones: =, !=, < or >. So Check("mode", changes=5, relation="<")
+// holds if the entry was set less than five times. If there is no entry, its numbers are 0.
 type Check[K comparable, V any] struct {
 	Key K
 
 	// Whether there has to be an entry.
 	Exists *bool
 
-	// Its value, with the relations = and !=. The order of dicts' keys does not matter.
+	// The value to compare the entry's value with, by one of the relations = and !=. The order of dicts' keys
+	// does not matter.
 	Value *V
 
-	// The revision of its last change, as Entry and Put return it.
+	// The revision of the entry's last change, as Entry and Put return it.
 	Revision *int64
 
-	// The revision at which it was created.
+	// The revision at which the entry was created.
 	Created *int64
 
-	// How often it was set since then.
+	// How often the entry was set since it was created.
 	Changes *int64
 
-	// Its lease; 0: it has none.
+	// The entry's lease, or 0 for an entry without a lease.
 	Lease *int64
 
 	Relation *string
@@ -1982,7 +1983,8 @@ func putKvStep[K comparable, V any](w *writer, n int, it KVStep[K, V]) {
 	w.enclose(n, start)
 }
 
-// Put is a step that sets the entry of WithKey. With Lease, the entry ends with it. Its result is nothing.
+// Put is a step that sets the entry of WithKey. With Lease, the entry is removed when that lease ends. The
+// step's result is nothing.
 type Put[K comparable, V any] struct {
 	Key K
 
@@ -2000,7 +2002,7 @@ func putPut[K comparable, V any](w *writer, n int, it Put[K, V]) {
 }
 
 // Remove is a step that removes the entry of WithKey, or all entries of a range or a prefix. Its result says
-// whether there was one.
+// whether any entry was removed.
 type Remove[K comparable] struct {
 	Key *K
 
@@ -2046,7 +2048,7 @@ func putGet[K comparable](w *writer, n int, it Get[K]) {
 
 // TransactionResult is the result of a transaction.
 type TransactionResult[K comparable, V any] struct {
-	// Whether all checks held, so that the first steps ran and not the others.
+	// Whether all checks held, so that the steps of Then ran instead of those of Otherwise.
 	Held bool
 
 	// The revision of the transaction, and of the entries that it set.
@@ -2096,8 +2098,8 @@ type KVPage[K comparable, V any] struct {
 	// Keys with their entries, in order.
 	Items []Pair[K, KVEntry[V]]
 
-	// Whether the range has more entries: the limit was reached. Or a compaction came before the client had read
-	// all beyond the first 256 KiB.
+	// Whether the range has more entries than this page. That happens if the limit was reached, or if a
+	// compaction came before the client had read the part beyond the first 256 KiB.
 	More bool
 }
 
@@ -2144,13 +2146,13 @@ func getKeyKvEntryPage[K comparable, V any](m field, it *KeyKVEntryPage[K, V]) {
 	}
 }
 
-// LeaseInfo: how long a lease lasts.
+// LeaseInfo is a lease's time to live, and how much of it remains.
 type LeaseInfo struct {
-	// Its time to live. Absent: it ends with a client's session.
+	// The lease's time to live, or nothing if it ends with a client's session.
 	TTL *time.Duration
 
-	// Seconds until it ends, unless it is renewed before, counted at the last write to the Raft group. Absent
-	// without a time to live.
+	// Seconds until the lease ends unless it is renewed, as of the last write to the Raft group. Absent if the
+	// lease has no time to live.
 	Left *time.Duration
 }
 
@@ -2167,13 +2169,13 @@ func getLeaseInfo(m field, it *LeaseInfo) {
 
 // KVHistory is the range of revisions of a key space that can be read.
 type KVHistory struct {
-	// The oldest revision that can be read; 0: any.
+	// The oldest revision that can be read, or 0 if nothing is compacted.
 	Oldest int64
 
-	// The present revision.
+	// The current revision.
 	Latest int64
 
-	// For how long revisions are kept; absent: until Compact.
+	// For how many seconds revisions are kept, or nothing if they stay until Compact.
 	Seconds *time.Duration
 }
 
@@ -2192,10 +2194,10 @@ func getKvHistory(m field, it *KVHistory) {
 
 // KeyRange:
 type KeyRange[K comparable] struct {
-	// The first key of the range; absent: it begins with the first of all.
+	// The first key of the range, or nothing if the range has no lower bound.
 	Start *K
 
-	// The range ends before this key; absent: with the last of all.
+	// The range ends before this key. Absent if the range has no upper bound.
 	End *K
 }
 
@@ -2277,7 +2279,7 @@ func getKvEvent[K comparable, V any](m field, it *KVEvent[K, V]) {
 	}
 }
 
-// EtcdEntry is an entry.
+// EtcdEntry is an entry of an etcd key space: a key and its value, with its revisions, version and lease.
 type EtcdEntry struct {
 	Key []byte
 
@@ -2292,7 +2294,7 @@ type EtcdEntry struct {
 	// The number of puts since the key was created, including the first.
 	Version int64
 
-	// The id of the lease that the entry is attached to; 0: none.
+	// The id of the lease that the entry is attached to, or 0 if it has none.
 	Lease int64
 }
 
@@ -2390,7 +2392,8 @@ func putEtcdPut(w *writer, n int, it EtcdPut) {
 type EtcdDelete struct {
 	Key []byte
 
-	// Empty: only WithKey; b"\0": to the last key; otherwise the range ends before this key.
+	// The end of the range. If it is empty, the range is only WithKey. With b"\0", the range has no upper bound.
+	// Otherwise it ends before this key.
 	RangeEnd []byte
 
 	// 1: return the previous entries.
@@ -2405,17 +2408,18 @@ func putEtcdDelete(w *writer, n int, it EtcdDelete) {
 	w.enclose(n, start)
 }
 
-// EtcdRange reads an entry, or a range of them. A filter of 0 is off.
+// EtcdRange reads an entry, or a range of them. The min_ and max_ fields filter by revision; 0 turns a filter
+// off.
 type EtcdRange struct {
 	Key []byte
 
-	// As in EtcdDelete.
+	// The end of the range, as in EtcdDelete. If it is empty, only WithKey is read.
 	RangeEnd []byte
 
-	// Read as it was at that revision; 0: now.
+	// The revision at which to read, or 0 for the current state.
 	Revision int64
 
-	// The maximum number of entries to return; 0: all.
+	// The maximum number of entries to return, or 0 for no limit.
 	Limit int64
 
 	// Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.
@@ -2449,7 +2453,7 @@ func putEtcdRange(w *writer, n int, it EtcdRange) {
 type EtcdTransaction struct {
 	Checks []EtcdCheck
 
-	// EtcdPut, EtcdDelete, EtcdRange and EtcdTransaction.
+	// The steps that run if all checks hold. Each is an EtcdPut, EtcdDelete, EtcdRange or EtcdTransaction.
 	Then []EtcdStep
 
 	Otherwise []EtcdStep
@@ -2471,8 +2475,8 @@ type EtcdResult struct {
 	// Whether all checks held.
 	Held bool
 
-	// For each step that ran: the previous EtcdEntry or nothing of a put, and otherwise an EtcdDeleted, EtcdPage
-	// or EtcdOutcome.
+	// The result of each step that ran. For a put, it is the previous EtcdEntry or nothing. For the other steps,
+	// it is an EtcdDeleted, EtcdPage or EtcdOutcome.
 	Results []EtcdStepResult
 }
 
@@ -2517,7 +2521,7 @@ func getEtcdStepResult(m field, it *EtcdStepResult) {
 
 // EtcdDeleted is the result of a delete.
 type EtcdDeleted struct {
-	// How many entries it has removed.
+	// The number of entries that the delete has removed.
 	Deleted int64
 
 	// The removed entries, if the step has PREVIOUS.
@@ -2569,7 +2573,8 @@ type EtcdOutcome struct {
 	// Whether all checks held.
 	Held bool
 
-	// For each step that ran: the previous EtcdEntry or nothing, EtcdDeleted, EtcdPage or EtcdOutcome.
+	// The result of each step that ran. For a put, it is the previous EtcdEntry or nothing. For the other steps,
+	// it is an EtcdDeleted, EtcdPage or EtcdOutcome.
 	Results []EtcdStepResult
 }
 
@@ -2584,12 +2589,12 @@ func getEtcdOutcome(m field, it *EtcdOutcome) {
 	}
 }
 
-// EtcdLease: how long a lease lasts.
+// EtcdLease is a lease's time to live, and how much of it remains.
 type EtcdLease struct {
-	// Its time to live.
+	// The lease's time to live.
 	TTL int64
 
-	// Seconds until it ends, unless it is renewed.
+	// Seconds until the lease ends, unless it is renewed.
 	Left int64
 }
 

@@ -315,8 +315,8 @@ const ErrCompacted Kind = "Compacted"
 // permits. The call took no effect. Open it with the settings that it was created with.
 const ErrConfigMismatch Kind = "ConfigMismatch"
 
-// ErrDeleted: the primitive was deleted during a watch or an iteration. Neither goes on in a later primitive
-// of that name. A new watch waits until it is created again.
+// ErrDeleted: the primitive was deleted during a watch or an iteration. Neither continues in a later
+// primitive of that name. A new watch waits until the primitive is created again.
 const ErrDeleted Kind = "Deleted"
 
 // ErrDeposed: another client ended this candidacy or term with Anoint, Demote or Evict, or deleted the
@@ -368,8 +368,8 @@ const ErrOverloaded Kind = "Overloaded"
 
 // ErrPermissionDenied: the client has no valid token or certificate, or its user lacks the right to make this
 // call. Correct the credentials, or have an administrator grant the right. The call took no effect, unless
-// the error is also an [ErrOutcomeUnknown] and its Retry is AMBIGUOUS: the right ended while it was under
-// way.
+// the error is also an [ErrOutcomeUnknown] and its Retry is AMBIGUOUS: the right ended while the call was in
+// progress.
 const ErrPermissionDenied Kind = "PermissionDenied"
 
 // ErrProtocolError: the node broke the protocol, speaks another version of it, or rejected a malformed
@@ -393,7 +393,7 @@ const ErrSessionClosing Kind = "SessionClosing"
 // flight may have taken effect.
 const ErrSessionLost Kind = "SessionLost"
 
-// ErrTooFewPermits: the semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize
+// ErrTooFewPermits: the semaphore has fewer permits in total than the call asks for. Ask for fewer, or resize
 // it.
 const ErrTooFewPermits Kind = "TooFewPermits"
 

@@ -6,7 +6,7 @@ package quorate;
  *
  * @param isNew Whether this call counted the member.
  *
- * @param count The entry's number after the call.
+ * @param count The entry's integer value after the call.
  */
 public record Added(
     boolean isNew,

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * A candidate in an election; the leader is one, too.
+ * A candidate in an election; the leader is also a candidate.
  *
  * @param id Identifies this candidacy: the revision at which it began.
  *

@@ -5,24 +5,25 @@ package quorate;
  * A condition of a transaction about the entry of <code>key</code>: <code>Check("mode",
  * revision=7)</code>.
  *
- * <p>Give at least one of the others; all of them have to hold. <code>relation</code> says how the
- * entry's own numbers relate to the given ones: <code>=</code>, <code>!=</code>, <code>&lt;</code> or
- * <code>&gt;</code>. So <code>Check("mode", changes=5, relation="&lt;")</code> holds if the entry was
- * set less than five times. If there is no entry, its numbers are 0.
+ * <p>Give at least one condition besides <code>key</code>; all given conditions have to hold.
+ * <code>relation</code> says how the entry's own numbers relate to the given ones: <code>=</code>,
+ * <code>!=</code>, <code>&lt;</code> or <code>&gt;</code>. So <code>Check("mode", changes=5,
+ * relation="&lt;")</code> holds if the entry was set less than five times. If there is no entry, its
+ * numbers are 0.
  *
  * @param exists Whether there has to be an entry. Null if absent.
  *
- * @param value Its value, with the relations <code>=</code> and <code>!=</code>. The order of dicts'
- * keys does not matter. Null if absent.
+ * @param value The value to compare the entry's value with, by one of the relations <code>=</code>
+ * and <code>!=</code>. The order of dicts' keys does not matter. Null if absent.
  *
- * @param revision The revision of its last change, as <code>entry</code> and <code>put</code> return
- * it. Null if absent.
+ * @param revision The revision of the entry's last change, as <code>entry</code> and <code>put</code>
+ * return it. Null if absent.
  *
- * @param created The revision at which it was created. Null if absent.
+ * @param created The revision at which the entry was created. Null if absent.
  *
- * @param changes How often it was set since then. Null if absent.
+ * @param changes How often the entry was set since it was created. Null if absent.
  *
- * @param lease Its lease; 0: it has none. Null if absent.
+ * @param lease The entry's lease, or 0 for an entry without a lease. Null if absent.
  *
  * @param relation  Null if absent.
  */

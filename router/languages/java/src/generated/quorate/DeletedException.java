@@ -2,8 +2,8 @@
 package quorate;
 
 /**
- * The primitive was deleted during a watch or an iteration. Neither goes on in a later primitive of
- * that name. A new watch waits until it is created again.
+ * The primitive was deleted during a watch or an iteration. Neither continues in a later primitive of
+ * that name. A new watch waits until the primitive is created again.
  */
 public class DeletedException extends QuorateException {
     private static final long serialVersionUID = 1;

@@ -8,17 +8,17 @@ import java.util.concurrent.CompletableFuture;
  * A barrier at which a fixed number of parties wait for each other. Each call is a party, even if
  * several come from one client.
  *
- * <p><code>await</code> returns once <code>parties</code> calls wait, and the next ones wait for each
- * other again. <code>enter</code> and <code>leave</code> are for work in rounds: all begin together,
- * and all have finished before any continues.
+ * <p><code>await</code> returns once <code>parties</code> calls wait, and the barrier then starts
+ * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all begin
+ * together, and all have finished before any continues.
  *
- * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
- * Another handle must give the same number or none. <code>configure</code> changes it.
+ * <p><code>parties</code> sets the number of parties if this call creates the barrier; the default is
+ * 2. Another handle must give the same number or none. <code>configure</code> changes it.
  *
  * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
  * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
  * <code>reset</code>. A cancelled call breaks nothing. Rounds are never broken: a party that is lost
- * has left.
+ * counts as having left.
  */
 public final class DistributedBarrier {
     final Request.Target target;
@@ -42,8 +42,9 @@ public final class DistributedBarrier {
     }
 
     /**
-     * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
-     * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
+     * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
+     * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
+     * a second.
      *
      * @param options <code>timeout</code>
      */
@@ -52,8 +53,8 @@ public final class DistributedBarrier {
     }
 
     /**
-     * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
-     * that has begun keeps its parties.
+     * Changes the number of parties for all clients. If at least that many calls are waiting, they all
+     * return. A round that has begun keeps its parties.
      *
      * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
      *
@@ -74,7 +75,7 @@ public final class DistributedBarrier {
     }
 
     /**
-     * Repairs the barrier. Calls that wait raise BrokenBarrierException.
+     * Repairs the barrier. Calls that are waiting raise BrokenBarrierException.
      *
      * @param options <code>timeout</code>
      */
@@ -92,7 +93,7 @@ public final class DistributedBarrier {
     }
 
     /**
-     * Returns how many calls of <code>await</code> wait.
+     * Returns the number of calls of <code>await</code> that are currently waiting.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -121,10 +122,11 @@ public final class DistributedBarrier {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -170,8 +172,9 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
-         * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
+         * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
+         * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
+         * a second.
          *
          * @param options <code>timeout</code>
          */
@@ -180,8 +183,8 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
-         * that has begun keeps its parties.
+         * Changes the number of parties for all clients. If at least that many calls are waiting, they all
+         * return. A round that has begun keeps its parties.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -202,7 +205,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Repairs the barrier. Calls that wait raise BrokenBarrierException.
+         * Repairs the barrier. Calls that are waiting raise BrokenBarrierException.
          *
          * @param options <code>timeout</code>
          */
@@ -220,7 +223,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Returns how many calls of <code>await</code> wait.
+         * Returns the number of calls of <code>await</code> that are currently waiting.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -249,10 +252,11 @@ public final class DistributedBarrier {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -301,8 +305,9 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round runs, calls wait for the next one. Throws what <code>await</code> does, except
-         * BrokenBarrierException. A cancelled call leaves no party behind, which may take up to a second.
+         * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
+         * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
+         * a second.
          *
          * @param options <code>timeout</code>
          */
@@ -314,8 +319,8 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Changes the number of parties for all clients. If that many or more wait, they all pass. A round
-         * that has begun keeps its parties.
+         * Changes the number of parties for all clients. If at least that many calls are waiting, they all
+         * return. A round that has begun keeps its parties.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -340,7 +345,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Repairs the barrier. Calls that wait raise BrokenBarrierException.
+         * Repairs the barrier. Calls that are waiting raise BrokenBarrierException.
          *
          * @param options <code>timeout</code>
          */
@@ -363,7 +368,7 @@ public final class DistributedBarrier {
         }
 
         /**
-         * Returns how many calls of <code>await</code> wait.
+         * Returns the number of calls of <code>await</code> that are currently waiting.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -399,10 +404,11 @@ public final class DistributedBarrier {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -66,7 +66,7 @@ public final class DistributedCounter {
     }
 
     /**
-     * Adds <code>n</code> and returns the number before; see <code>add</code>.
+     * Adds <code>n</code> and returns the previous number; see <code>add</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -95,10 +95,11 @@ public final class DistributedCounter {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -176,7 +177,7 @@ public final class DistributedCounter {
         }
 
         /**
-         * Adds <code>n</code> and returns the number before; see <code>add</code>.
+         * Adds <code>n</code> and returns the previous number; see <code>add</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -205,10 +206,11 @@ public final class DistributedCounter {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -300,7 +302,7 @@ public final class DistributedCounter {
         }
 
         /**
-         * Adds <code>n</code> and returns the number before; see <code>add</code>.
+         * Adds <code>n</code> and returns the previous number; see <code>add</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -337,10 +339,11 @@ public final class DistributedCounter {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

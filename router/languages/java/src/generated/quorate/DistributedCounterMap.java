@@ -106,7 +106,7 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Adds <code>n</code> and returns the number before; see <code>add</code>.
+     * Adds <code>n</code> and returns the previous number; see <code>add</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -139,9 +139,9 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Subtracts up to <code>n</code>, from 1, from the number of <code>key</code>, but leaves none below
-     * 0. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the number was
-     * not above 0.
+     * Subtracts up to <code>n</code> from the number of <code>key</code>, but does not take it below 0.
+     * <code>n</code> must be at least 1. Removes the entry when its number becomes 0. Returns how much it
+     * subtracted: 0 if the number was not above 0.
      *
      * @param options <code>n</code> (Long), <code>timeout</code>
      */
@@ -159,8 +159,8 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Removes all entries whose number is 0 and returns how many. The time it takes depends on their
-     * number only. A command removes up to 150 entries of one partition.
+     * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
+     * how many such entries there are. A command removes up to 150 entries of one partition.
      *
      * @param options <code>timeout</code>
      */
@@ -283,10 +283,11 @@ public final class DistributedCounterMap<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -384,7 +385,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Adds <code>n</code> and returns the number before; see <code>add</code>.
+         * Adds <code>n</code> and returns the previous number; see <code>add</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -417,9 +418,9 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Subtracts up to <code>n</code>, from 1, from the number of <code>key</code>, but leaves none below
-         * 0. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the number was
-         * not above 0.
+         * Subtracts up to <code>n</code> from the number of <code>key</code>, but does not take it below 0.
+         * <code>n</code> must be at least 1. Removes the entry when its number becomes 0. Returns how much it
+         * subtracted: 0 if the number was not above 0.
          *
          * @param options <code>n</code> (Long), <code>timeout</code>
          */
@@ -437,8 +438,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries whose number is 0 and returns how many. The time it takes depends on their
-         * number only. A command removes up to 150 entries of one partition.
+         * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
+         * how many such entries there are. A command removes up to 150 entries of one partition.
          *
          * @param options <code>timeout</code>
          */
@@ -486,10 +487,11 @@ public final class DistributedCounterMap<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -614,7 +616,7 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Adds <code>n</code> and returns the number before; see <code>add</code>.
+         * Adds <code>n</code> and returns the previous number; see <code>add</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -658,9 +660,9 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Subtracts up to <code>n</code>, from 1, from the number of <code>key</code>, but leaves none below
-         * 0. Removes the entry when its number becomes 0. Returns how much it subtracted: 0 if the number was
-         * not above 0.
+         * Subtracts up to <code>n</code> from the number of <code>key</code>, but does not take it below 0.
+         * <code>n</code> must be at least 1. Removes the entry when its number becomes 0. Returns how much it
+         * subtracted: 0 if the number was not above 0.
          *
          * @param options <code>n</code> (Long), <code>timeout</code>
          */
@@ -685,8 +687,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries whose number is 0 and returns how many. The time it takes depends on their
-         * number only. A command removes up to 150 entries of one partition.
+         * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
+         * how many such entries there are. A command removes up to 150 entries of one partition.
          *
          * @param options <code>timeout</code>
          */
@@ -743,10 +745,11 @@ public final class DistributedCounterMap<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

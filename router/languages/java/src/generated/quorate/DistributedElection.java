@@ -83,7 +83,7 @@ public final class DistributedElection<V> {
 
     /**
      * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-     * has left the election, as the methods below do.
+     * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
      *
      * @param options <code>timeout</code>
      */
@@ -130,10 +130,11 @@ public final class DistributedElection<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -195,7 +196,7 @@ public final class DistributedElection<V> {
 
         /**
          * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-         * has left the election, as the methods below do.
+         * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
          *
          * @param options <code>timeout</code>
          */
@@ -242,10 +243,11 @@ public final class DistributedElection<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -319,7 +321,7 @@ public final class DistributedElection<V> {
 
         /**
          * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-         * has left the election, as the methods below do.
+         * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
          *
          * @param options <code>timeout</code>
          */
@@ -375,10 +377,11 @@ public final class DistributedElection<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

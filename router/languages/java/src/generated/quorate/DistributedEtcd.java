@@ -108,8 +108,8 @@ public final class DistributedEtcd {
 
     /**
      * Iterates over the entries from <code>start</code> to before <code>end</code>, or over those whose
-     * keys begin with <code>prefix</code>, in order. Absent is no bound. <code>limit</code> is the most
-     * entries to return. <code>reverse</code> begins with the last one.
+     * keys begin with <code>prefix</code>, in order. A bound of nothing is open. <code>limit</code> is
+     * the maximum number of entries to return. <code>reverse</code> begins with the last entry.
      *
      * <p>All entries are shown as they were at one revision: <code>revision</code>, or that of the first
      * answer. They are read in pages, so CompactedException is raised five seconds after that revision
@@ -165,8 +165,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-     * such as a leader change, also starts it again, up to five minutes.
+     * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
+     * such as a leader change, also restarts the time to live, but grants at most five minutes.
      *
      * @param options <code>timeout</code>
      */
@@ -175,8 +175,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
-     * several. Returns false if it had ended.
+     * Ends the lease and waits until all its entries are removed. Up to 245 entries are removed at one
+     * revision; more take several revisions. Returns false if the lease had already ended.
      *
      * @param options <code>timeout</code>
      */
@@ -185,7 +185,7 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Returns how long the lease lasts, or nothing if it has ended.
+     * Returns the lease's time to live and its remaining time, or nothing if it has ended.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -269,10 +269,11 @@ public final class DistributedEtcd {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -412,8 +413,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-         * such as a leader change, also starts it again, up to five minutes.
+         * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
+         * such as a leader change, also restarts the time to live, but grants at most five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -422,8 +423,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
-         * several. Returns false if it had ended.
+         * Ends the lease and waits until all its entries are removed. Up to 245 entries are removed at one
+         * revision; more take several revisions. Returns false if the lease had already ended.
          *
          * @param options <code>timeout</code>
          */
@@ -432,7 +433,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns how long the lease lasts, or nothing if it has ended.
+         * Returns the lease's time to live and its remaining time, or nothing if it has ended.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -490,10 +491,11 @@ public final class DistributedEtcd {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -678,8 +680,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Starts the lease's time to live again. Returns false if it has ended. An outage of the cluster,
-         * such as a leader change, also starts it again, up to five minutes.
+         * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
+         * such as a leader change, also restarts the time to live, but grants at most five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -690,8 +692,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
-         * several. Returns false if it had ended.
+         * Ends the lease and waits until all its entries are removed. Up to 245 entries are removed at one
+         * revision; more take several revisions. Returns false if the lease had already ended.
          *
          * @param options <code>timeout</code>
          */
@@ -702,7 +704,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns how long the lease lasts, or nothing if it has ended.
+         * Returns the lease's time to live and its remaining time, or nothing if it has ended.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -777,10 +779,11 @@ public final class DistributedEtcd {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

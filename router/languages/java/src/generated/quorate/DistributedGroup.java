@@ -79,7 +79,8 @@ public final class DistributedGroup<K, V> {
     }
 
     /**
-     * Removes a lost member before its grace period ends. Returns false if it is present, or no member.
+     * Removes a lost member before its grace period ends. Returns false if the member is not lost, or if
+     * there is no such member.
      *
      * @param options <code>timeout</code>
      */
@@ -89,7 +90,7 @@ public final class DistributedGroup<K, V> {
 
     /**
      * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-     * nothing if there is no such member, or if it leaves before.
+     * nothing if there is no such member, or if it leaves before acknowledging.
      *
      * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
      * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
@@ -103,8 +104,8 @@ public final class DistributedGroup<K, V> {
 
     /**
      * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-     * that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
-     * is no member.
+     * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
+     * there is no member.
      *
      * @param options <code>timeout</code>
      */
@@ -113,9 +114,9 @@ public final class DistributedGroup<K, V> {
     }
 
     /**
-     * Sends a message to every present member, and waits until each has acknowledged it or left. Returns
-     * the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
-     * may reach the members in different orders.
+     * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+     * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
+     * time may reach the members in different orders.
      *
      * @param options <code>timeout</code>
      */
@@ -125,9 +126,9 @@ public final class DistributedGroup<K, V> {
 
     /**
      * Watches the changes from now on. An event's key is the member's id, and its value the
-     * <code>Member</code>. The kinds are <code>joined</code>; <code>updated</code>: it has new metadata;
-     * <code>lost</code>: its session ended and its grace period began; <code>left</code>. The options are
-     * those of <code>watch</code>.
+     * <code>Member</code>. The kinds are <code>joined</code>, <code>updated</code> (the member has new
+     * metadata), <code>lost</code> (its session ended and its grace period began) and <code>left</code>.
+     * The options are those of <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>progress</code> (Boolean), <code>timeout</code>
@@ -152,10 +153,11 @@ public final class DistributedGroup<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -227,7 +229,8 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Removes a lost member before its grace period ends. Returns false if it is present, or no member.
+         * Removes a lost member before its grace period ends. Returns false if the member is not lost, or if
+         * there is no such member.
          *
          * @param options <code>timeout</code>
          */
@@ -237,7 +240,7 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-         * nothing if there is no such member, or if it leaves before.
+         * nothing if there is no such member, or if it leaves before acknowledging.
          *
          * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
          * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
@@ -251,8 +254,8 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-         * that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
-         * is no member.
+         * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
+         * there is no member.
          *
          * @param options <code>timeout</code>
          */
@@ -261,9 +264,9 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Sends a message to every present member, and waits until each has acknowledged it or left. Returns
-         * the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
-         * may reach the members in different orders.
+         * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+         * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
+         * time may reach the members in different orders.
          *
          * @param options <code>timeout</code>
          */
@@ -283,10 +286,11 @@ public final class DistributedGroup<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -377,7 +381,8 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Removes a lost member before its grace period ends. Returns false if it is present, or no member.
+         * Removes a lost member before its grace period ends. Returns false if the member is not lost, or if
+         * there is no such member.
          *
          * @param options <code>timeout</code>
          */
@@ -390,7 +395,7 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
-         * nothing if there is no such member, or if it leaves before.
+         * nothing if there is no such member, or if it leaves before acknowledging.
          *
          * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
          * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
@@ -408,8 +413,8 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-         * that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
-         * is no member.
+         * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
+         * there is no member.
          *
          * @param options <code>timeout</code>
          */
@@ -421,9 +426,9 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Sends a message to every present member, and waits until each has acknowledged it or left. Returns
-         * the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
-         * may reach the members in different orders.
+         * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
+         * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
+         * time may reach the members in different orders.
          *
          * @param options <code>timeout</code>
          */
@@ -448,10 +453,11 @@ public final class DistributedGroup<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

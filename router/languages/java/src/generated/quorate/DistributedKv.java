@@ -13,14 +13,14 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
  * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
- * number that only grows. Some numbers are left out. The changes of a transaction have the same
+ * number that only grows. Revisions are not consecutive. The changes of a transaction have the same
  * revision.
  *
  * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
  * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
  * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
- * names that one. So does a revision from before the key space was created, such as one of a deleted
- * key space of the same name.
+ * names the oldest revision. So does reading a revision from before the key space was created, such
+ * as one of a deleted key space of the same name.
  *
  * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
  * groups.
@@ -123,8 +123,8 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Removes the entry if there is one, with <code>revision</code> only if it still has that. Returns
-     * whether it did.
+     * Removes the entry if there is one, and returns whether it did. With <code>revision</code>, it does
+     * so only if the entry was last changed at that revision.
      *
      * @param options <code>revision</code> (Long), <code>timeout</code>
      */
@@ -149,9 +149,9 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. Absent
-     * is no bound. <code>limit</code> is the most entries to return. <code>reverse</code> begins with the
-     * last one.
+     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. A bound
+     * of nothing is open. <code>limit</code> is the maximum number of entries to return.
+     * <code>reverse</code> begins with the last entry.
      *
      * <p>All entries are shown as they were at one revision: <code>revision</code>, or that of the first
      * answer. They are read in pages, so CompactedException is raised if that revision is compacted
@@ -173,8 +173,8 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Iterates over the entries whose keys begin with <code>prefix</code> and are of its type, like
-     * <code>range</code>.
+     * Iterates over the entries whose keys begin with <code>prefix</code> and have the same type as
+     * <code>prefix</code>, like <code>range</code>.
      *
      * @param options <code>revision</code> (Long), <code>limit</code> (Long), <code>reverse</code>
      * (Boolean), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -293,8 +293,8 @@ public final class DistributedKv<K, V> {
 
     /**
      * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-     * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-     * later revision than the current one.
+     * watch can begin there. Does nothing if that history is already discarded. Throws
+     * CommandRefusedException for a later revision than the current one.
      *
      * @param options <code>timeout</code>
      */
@@ -303,8 +303,8 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-     * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
+     * Sets for how many seconds earlier revisions are kept. The key space then compacts older revisions
+     * automatically, with a short delay. With nothing, only <code>compact</code> removes revisions.
      *
      * @param seconds <code>Quorate.FOREVER</code>: never.
      *
@@ -362,10 +362,11 @@ public final class DistributedKv<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -455,8 +456,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes the entry if there is one, with <code>revision</code> only if it still has that. Returns
-         * whether it did.
+         * Removes the entry if there is one, and returns whether it did. With <code>revision</code>, it does
+         * so only if the entry was last changed at that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -528,8 +529,8 @@ public final class DistributedKv<K, V> {
 
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-         * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-         * later revision than the current one.
+         * watch can begin there. Does nothing if that history is already discarded. Throws
+         * CommandRefusedException for a later revision than the current one.
          *
          * @param options <code>timeout</code>
          */
@@ -538,8 +539,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-         * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
+         * Sets for how many seconds earlier revisions are kept. The key space then compacts older revisions
+         * automatically, with a short delay. With nothing, only <code>compact</code> removes revisions.
          *
          * @param seconds <code>Quorate.FOREVER</code>: never.
          *
@@ -570,10 +571,11 @@ public final class DistributedKv<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -695,8 +697,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Removes the entry if there is one, with <code>revision</code> only if it still has that. Returns
-         * whether it did.
+         * Removes the entry if there is one, and returns whether it did. With <code>revision</code>, it does
+         * so only if the entry was last changed at that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -792,8 +794,8 @@ public final class DistributedKv<K, V> {
 
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-         * watch can begin there. Does nothing if that is so already. Throws CommandRefusedException for a
-         * later revision than the current one.
+         * watch can begin there. Does nothing if that history is already discarded. Throws
+         * CommandRefusedException for a later revision than the current one.
          *
          * @param options <code>timeout</code>
          */
@@ -804,8 +806,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
-         * later. With <code>Quorate.FOREVER</code>: only <code>compact</code> removes revisions.
+         * Sets for how many seconds earlier revisions are kept. The key space then compacts older revisions
+         * automatically, with a short delay. With nothing, only <code>compact</code> removes revisions.
          *
          * @param seconds <code>Quorate.FOREVER</code>: never.
          *
@@ -842,10 +844,11 @@ public final class DistributedKv<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

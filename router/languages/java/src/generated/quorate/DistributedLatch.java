@@ -8,7 +8,7 @@ import java.util.concurrent.CompletableFuture;
  * A count that clients count down, while others wait until it is 0: "continue when all five have
  * started".
  *
- * <p><code>count</code> is the first count if this call creates the latch; without it that is 1.
+ * <p><code>count</code> sets the initial count if this call creates the latch; the default is 1.
  * Another handle must give the same number or none. A latch stays open once its count is 0, until
  * <code>reset</code>.
  */
@@ -51,8 +51,8 @@ public final class DistributedLatch {
     }
 
     /**
-     * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
-     * keeps its present count until then.
+     * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
+     * reset keeps its current count until then.
      *
      * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
      *
@@ -63,7 +63,8 @@ public final class DistributedLatch {
     }
 
     /**
-     * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
+     * Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
+     * is 0.
      *
      * @param options <code>count</code> (Long), <code>timeout</code>
      */
@@ -83,10 +84,11 @@ public final class DistributedLatch {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -149,8 +151,8 @@ public final class DistributedLatch {
         }
 
         /**
-         * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
-         * keeps its present count until then.
+         * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
+         * reset keeps its current count until then.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -161,7 +163,8 @@ public final class DistributedLatch {
         }
 
         /**
-         * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
+         * Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
+         * is 0.
          *
          * @param options <code>count</code> (Long), <code>timeout</code>
          */
@@ -181,10 +184,11 @@ public final class DistributedLatch {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -257,8 +261,8 @@ public final class DistributedLatch {
         }
 
         /**
-         * Changes the first count, which <code>reset</code> restores. A latch that was counted down or reset
-         * keeps its present count until then.
+         * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
+         * reset keeps its current count until then.
          *
          * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
          *
@@ -271,7 +275,8 @@ public final class DistributedLatch {
         }
 
         /**
-         * Sets the count, by default to the first one. Waiting calls keep waiting, unless it is 0.
+         * Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
+         * is 0.
          *
          * @param options <code>count</code> (Long), <code>timeout</code>
          */
@@ -295,10 +300,11 @@ public final class DistributedLatch {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

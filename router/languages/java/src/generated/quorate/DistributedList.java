@@ -85,8 +85,8 @@ public final class DistributedList<V> {
     }
 
     /**
-     * Removes the first element that is <code>value</code>. Returns false if there is none. It searches
-     * as <code>index</code> does, and searches again if the element moved before it was removed.
+     * Removes the first element that equals <code>value</code>. Returns false if there is none. It
+     * searches as <code>index</code> does, and searches again if the element moved before it was removed.
      *
      * @param options <code>timeout</code>
      */
@@ -95,8 +95,9 @@ public final class DistributedList<V> {
     }
 
     /**
-     * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
-     * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
+     * Returns the index of the first element from <code>start</code> on that equals <code>value</code>,
+     * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
+     * matter.
      *
      * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
      * For a value that contains a dict with several keys, the client reads the elements itself, like
@@ -150,7 +151,7 @@ public final class DistributedList<V> {
      *
      * <p>With <code>initial</code>, the elements come first, as <code>listed</code> events. Changes among
      * those that are already listed may come in between. So a copy stays correct if it applies each event
-     * at its index, and takes <code>listed</code> like <code>inserted</code>.
+     * at its index, and treats <code>listed</code> like <code>inserted</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -176,10 +177,11 @@ public final class DistributedList<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -270,8 +272,8 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Removes the first element that is <code>value</code>. Returns false if there is none. It searches
-         * as <code>index</code> does, and searches again if the element moved before it was removed.
+         * Removes the first element that equals <code>value</code>. Returns false if there is none. It
+         * searches as <code>index</code> does, and searches again if the element moved before it was removed.
          *
          * @param options <code>timeout</code>
          */
@@ -280,8 +282,9 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
-         * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
+         * Returns the index of the first element from <code>start</code> on that equals <code>value</code>,
+         * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
+         * matter.
          *
          * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
          * For a value that contains a dict with several keys, the client reads the elements itself, like
@@ -323,10 +326,11 @@ public final class DistributedList<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -438,8 +442,8 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Removes the first element that is <code>value</code>. Returns false if there is none. It searches
-         * as <code>index</code> does, and searches again if the element moved before it was removed.
+         * Removes the first element that equals <code>value</code>. Returns false if there is none. It
+         * searches as <code>index</code> does, and searches again if the element moved before it was removed.
          *
          * @param options <code>timeout</code>
          */
@@ -452,8 +456,9 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Returns the index of the first element from <code>start</code> on that is <code>value</code>, or
-         * nothing. 1, 1.0 and true differ; the order of dicts' keys does not matter.
+         * Returns the index of the first element from <code>start</code> on that equals <code>value</code>,
+         * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
+         * matter.
          *
          * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
          * For a value that contains a dict with several keys, the client reads the elements itself, like
@@ -507,10 +512,11 @@ public final class DistributedList<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

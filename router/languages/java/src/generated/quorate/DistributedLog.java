@@ -9,12 +9,12 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Entries in the order of their appends, which all clients can read, and read again.
+ * An append-only sequence of entries, which all clients can read any number of times.
  *
- * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
- * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
- * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
- * resumes where it stopped.
+ * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
+ * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
+ * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
+ * cluster, it resumes where it stopped.
  *
  * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
  * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
@@ -54,7 +54,7 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Returns an entry, or nothing if it is removed or not there yet.
+     * Returns the entry at <code>index</code>, or nothing if it was removed or has not been appended yet.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -77,12 +77,13 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Like <code>read</code>, and follows new entries as they are appended. Throws EntriesMissedException
-     * if it reads too slowly, CompactedException if the cluster is restored from a backup, and
-     * DeletedException if the log is deleted, at the latest when it is written again.
+     * Iterates over the entries like <code>read</code>, and then waits for new entries as they are
+     * appended. Throws EntriesMissedException if it reads too slowly, CompactedException if the cluster
+     * is restored from a backup, and DeletedException if the log is deleted, at the latest when it is
+     * written again.
      *
-     * <p>Without <code>from</code>: only with entries that are appended after the loop has begun, which
-     * may be later than this call.
+     * <p>If <code>from</code> is absent, it yields only entries that are appended after the loop has
+     * begun, which may be later than this call.
      *
      * @param options <code>from</code> (Long), <code>timeout</code>
      */
@@ -93,8 +94,8 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Like <code>tail</code>, from the saved position of a consumer; a new one begins at
-     * <code>from</code>.
+     * Follows the log like <code>tail</code>, starting at a consumer's saved position. A new consumer
+     * starts at <code>from</code>.
      *
      * <p>Asking for the next entry means that the last one is done. The position is saved whenever the
      * consumer has read everything, and after 100 entries. So a consumer that stops gets up to 100
@@ -115,9 +116,9 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-     * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-     * this.
+     * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+     * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
+     * it overwrites this position.
      *
      * @param options <code>back</code> (Boolean), <code>timeout</code>
      */
@@ -174,8 +175,9 @@ public final class DistributedLog<V> {
 
     /**
      * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-     * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
-     * and age may be exceeded by 3 % for a while, and the last entry is never too large.
+     * age in seconds. nothing means no limit. The first entries are removed when one of these is
+     * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
+     * last entry.
      *
      * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
      * <code>timeout</code>
@@ -230,10 +232,11 @@ public final class DistributedLog<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -284,7 +287,7 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Returns an entry, or nothing if it is removed or not there yet.
+         * Returns the entry at <code>index</code>, or nothing if it was removed or has not been appended yet.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -293,9 +296,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-         * this.
+         * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+         * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
+         * it overwrites this position.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -341,8 +344,9 @@ public final class DistributedLog<V> {
 
         /**
          * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
-         * and age may be exceeded by 3 % for a while, and the last entry is never too large.
+         * age in seconds. nothing means no limit. The first entries are removed when one of these is
+         * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
+         * last entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -381,10 +385,11 @@ public final class DistributedLog<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -441,7 +446,7 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Returns an entry, or nothing if it is removed or not there yet.
+         * Returns the entry at <code>index</code>, or nothing if it was removed or has not been appended yet.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -454,9 +459,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
-         * <code>back</code> is true: then the consumer gets entries again. Stop it first, or it overwrites
-         * this.
+         * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
+         * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
+         * it overwrites this position.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -517,8 +522,9 @@ public final class DistributedLog<V> {
 
         /**
          * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds; absent: no limit. The first entries are removed when one of these is exceeded. Size
-         * and age may be exceeded by 3 % for a while, and the last entry is never too large.
+         * age in seconds. nothing means no limit. The first entries are removed when one of these is
+         * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
+         * last entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -568,10 +574,11 @@ public final class DistributedLog<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -9,9 +9,9 @@ import java.util.concurrent.CompletableFuture;
  * A replicated state machine of your own class; see <code>StateMachine</code>.
  *
  * <p><code>kind</code> is the class, or its name, which stands for its version 1;
- * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
- * MODULE</code>. The first call creates the machine. With a class of a higher version than the
- * machine's, the first command upgrades it, once all nodes know that version. Without
+ * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
+ * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
+ * the machine's, the first command upgrades it, once all nodes know that version. Without
  * <code>kind</code> you use the machine as it is.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
@@ -63,7 +63,7 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+     * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -85,7 +85,8 @@ public final class DistributedMachine<K, V> {
 
     /**
      * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-     * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+     * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
+     * and this method raises its error.
      *
      * @param options <code>timeout</code>
      */
@@ -130,10 +131,11 @@ public final class DistributedMachine<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -197,7 +199,7 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+         * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -207,7 +209,8 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-         * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+         * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
+         * and this method raises its error.
          *
          * @param options <code>timeout</code>
          */
@@ -236,10 +239,11 @@ public final class DistributedMachine<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -315,7 +319,7 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the version that the machine runs; 0 before its first command. Needs feature level 15.
+         * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -328,7 +332,8 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-         * false if no failed call has this id. If it fails again, it is kept, and this raises its error.
+         * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
+         * and this method raises its error.
          *
          * @param options <code>timeout</code>
          */
@@ -363,10 +368,11 @@ public final class DistributedMachine<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -110,9 +110,9 @@ public final class DistributedMap<K, V> {
     /**
      * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
      *
-     * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-     * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-     * level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+     * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+     * needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -166,8 +166,8 @@ public final class DistributedMap<K, V> {
      * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
      * whether it did. Both values together may have 1 MiB encoded.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-     * finds other bytes, that can take two more round trips.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+     * differ from the encoding of <code>old</code>, the call can take two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -199,8 +199,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-     * with a session; nothing if there is no entry.
+     * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+     * permanent or ends with a session, and nothing if there is no entry.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -259,8 +259,8 @@ public final class DistributedMap<K, V> {
     /**
      * Waits until each of these keys has had an entry, and returns the values that it found.
      *
-     * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-     * that share their prefix. It may miss an entry that is removed again at once.
+     * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+     * shares their common prefix. It may miss an entry that is removed again at once.
      *
      * @param options <code>timeout</code>
      */
@@ -402,10 +402,11 @@ public final class DistributedMap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -483,9 +484,9 @@ public final class DistributedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -539,8 +540,8 @@ public final class DistributedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -572,8 +573,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-         * with a session; nothing if there is no entry.
+         * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+         * permanent or ends with a session, and nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -632,8 +633,8 @@ public final class DistributedMap<K, V> {
         /**
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
-         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-         * that share their prefix. It may miss an entry that is removed again at once.
+         * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+         * shares their common prefix. It may miss an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -706,10 +707,11 @@ public final class DistributedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -784,9 +786,9 @@ public final class DistributedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -873,8 +875,8 @@ public final class DistributedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -926,8 +928,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-         * with a session; nothing if there is no entry.
+         * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+         * permanent or ends with a session, and nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1009,8 +1011,8 @@ public final class DistributedMap<K, V> {
         /**
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
-         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-         * that share their prefix. It may miss an entry that is removed again at once.
+         * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+         * shares their common prefix. It may miss an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -1105,10 +1107,11 @@ public final class DistributedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -39,8 +39,8 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-     * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
+     * Returns the values of <code>key</code> in the order in which they were put, or an empty list. Up to
+     * 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -201,7 +201,7 @@ public final class DistributedMultimap<K, V> {
      *
      * <p>- <code>cleared</code>: all values of the partition were removed at once.
      *
-     * <p>The options are those of <code>watch</code>. Without <code>previous</code>, events do not tell
+     * <p>The options are those of <code>watch</code>. Without <code>previous</code>, events do not say
      * which value was removed.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
@@ -231,10 +231,11 @@ public final class DistributedMultimap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -266,8 +267,8 @@ public final class DistributedMultimap<K, V> {
         private Async() {}
 
         /**
-         * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-         * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
+         * Returns the values of <code>key</code> in the order in which they were put, or an empty list. Up to
+         * 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -392,10 +393,11 @@ public final class DistributedMultimap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -428,8 +430,8 @@ public final class DistributedMultimap<K, V> {
         private Steps() {}
 
         /**
-         * Returns the values of <code>key</code> in the order in which they were put; none if it has none. Up
-         * to 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
+         * Returns the values of <code>key</code> in the order in which they were put, or an empty list. Up to
+         * 1,000 values and 256 KiB are read atomically; for more, see <code>values</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -597,10 +599,11 @@ public final class DistributedMultimap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -11,8 +11,8 @@ import java.util.concurrent.CompletableFuture;
  * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
  * given when the queue is created. Offering to a full queue fails with
  * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
- * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
- * of a taker. <code>configure</code> changes it.
+ * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
+ * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
  *
  * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
  * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -37,9 +37,11 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
+     * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
+     * the queue.
      *
-     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
+     * 13.
      *
      * @param options <code>timeout</code>
      */
@@ -133,8 +135,9 @@ public final class DistributedQueue<V> {
 
     /**
      * Watches the changes from now on. An element that is offered or returned is <code>put</code>, one
-     * that is polled or taken is <code>removed</code>; <code>cleared</code> means all. An event's key is
-     * the element's index, which grows along the queue. The options are those of <code>watch</code>.
+     * that is polled or taken is <code>removed</code>; <code>cleared</code> means that all elements were
+     * removed. An event's key is the element's index, which grows along the queue. The options are those
+     * of <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -160,10 +163,11 @@ public final class DistributedQueue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -195,9 +199,11 @@ public final class DistributedQueue<V> {
         private Async() {}
 
         /**
-         * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
+         * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
+         * the queue.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
+         * 13.
          *
          * @param options <code>timeout</code>
          */
@@ -289,10 +295,11 @@ public final class DistributedQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -325,9 +332,11 @@ public final class DistributedQueue<V> {
         private Steps() {}
 
         /**
-         * Changes the capacity for all clients; 0: no limit. Elements beyond it stay.
+         * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
+         * the queue.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
+         * 13.
          *
          * @param options <code>timeout</code>
          */
@@ -438,10 +447,11 @@ public final class DistributedQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -7,9 +7,9 @@ import java.util.concurrent.CompletableFuture;
 /**
  * A number of permits for all clients of the cluster, such as ten connections to a database.
  *
- * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
- * one. Another handle must give the same number or none. <code>resize</code> changes the number
- * later. Handles may then give the first number, the current one or none.
+ * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
+ * default is 1. Another handle must give the same number or none. <code>resize</code> changes the
+ * number later. Handles may then give the first number, the current one or none.
  *
  * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
  * task may hold several grants, and only the grant itself releases its permits.
@@ -24,9 +24,9 @@ public final class DistributedSemaphore {
     /**
      * Waits until this many permits are free and no earlier call waits for some, and takes them.
      *
-     * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+     * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
      * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
-     * leaves neither a request nor a grant behind, which may take up to a second.
+     * leaves neither a request nor a grant behind; that cleanup may take up to a second.
      *
      * @param options <code>permits</code> (Long), <code>timeout</code>
      */
@@ -45,9 +45,11 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+     * Changes the total number of permits like <code>resize</code>, whatever number this handle was
+     * opened with.
      *
-     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
+     * 13.
      *
      * @param options <code>timeout</code>
      */
@@ -56,8 +58,9 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
-     * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+     * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+     * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
+     * comes.
      *
      * @param options <code>timeout</code>
      */
@@ -75,7 +78,7 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Returns the numbers of all permits, of free ones, and of calls that wait.
+     * Returns the total number of permits, the number of free permits, and the number of waiting calls.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -106,10 +109,11 @@ public final class DistributedSemaphore {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -143,9 +147,9 @@ public final class DistributedSemaphore {
         /**
          * Waits until this many permits are free and no earlier call waits for some, and takes them.
          *
-         * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+         * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
          * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
-         * leaves neither a request nor a grant behind, which may take up to a second.
+         * leaves neither a request nor a grant behind; that cleanup may take up to a second.
          *
          * @param options <code>permits</code> (Long), <code>timeout</code>
          */
@@ -164,9 +168,11 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+         * Changes the total number of permits like <code>resize</code>, whatever number this handle was
+         * opened with.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
+         * 13.
          *
          * @param options <code>timeout</code>
          */
@@ -175,8 +181,9 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
-         * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+         * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+         * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
+         * comes.
          *
          * @param options <code>timeout</code>
          */
@@ -194,7 +201,7 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Returns the numbers of all permits, of free ones, and of calls that wait.
+         * Returns the total number of permits, the number of free permits, and the number of waiting calls.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -214,10 +221,11 @@ public final class DistributedSemaphore {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -252,9 +260,9 @@ public final class DistributedSemaphore {
         /**
          * Waits until this many permits are free and no earlier call waits for some, and takes them.
          *
-         * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+         * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
          * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
-         * leaves neither a request nor a grant behind, which may take up to a second.
+         * leaves neither a request nor a grant behind; that cleanup may take up to a second.
          *
          * @param options <code>permits</code> (Long), <code>timeout</code>
          */
@@ -283,9 +291,11 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the number of all permits like <code>resize</code>, whichever number this handle names.
+         * Changes the total number of permits like <code>resize</code>, whatever number this handle was
+         * opened with.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
+         * 13.
          *
          * @param options <code>timeout</code>
          */
@@ -296,8 +306,9 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
-         * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+         * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
+         * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
+         * comes.
          *
          * @param options <code>timeout</code>
          */
@@ -320,7 +331,7 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Returns the numbers of all permits, of free ones, and of calls that wait.
+         * Returns the total number of permits, the number of free permits, and the number of waiting calls.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -344,10 +355,11 @@ public final class DistributedSemaphore {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -89,9 +89,9 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Removes all other elements and returns how many it removed. A command goes through up to 200
-     * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-     * fails, some elements may have been removed.
+     * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+     * command goes through up to 200 elements of one partition and is atomic. An element that is added
+     * meanwhile may stay. If the call fails, some elements may have been removed.
      *
      * @param options <code>timeout</code>
      */
@@ -176,10 +176,11 @@ public final class DistributedSet<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -259,9 +260,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes all other elements and returns how many it removed. A command goes through up to 200
-         * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-         * fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+         * command goes through up to 200 elements of one partition and is atomic. An element that is added
+         * meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -299,10 +300,11 @@ public final class DistributedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -399,9 +401,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes all other elements and returns how many it removed. A command goes through up to 200
-         * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-         * fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+         * command goes through up to 200 elements of one partition and is atomic. An element that is added
+         * meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -446,10 +448,11 @@ public final class DistributedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -125,7 +125,7 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
      * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-     * of a prefix are in the order of their calls. Some numbers may be left out.
+     * of a prefix are in the order of their calls. Some numbers may be skipped.
      *
      * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
      * an entry of the session is removed again. With several partitions, calls that overlap may become
@@ -138,9 +138,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. Absent
-     * is no bound. <code>limit</code> is the most entries to return. <code>reverse</code> begins with the
-     * last one.
+     * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. A bound
+     * of nothing leaves that side open. <code>limit</code> is the most entries to return.
+     * <code>reverse</code> begins with the last one.
      *
      * <p>Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically;
      * <code>pages</code> shows them with their positions. An entry that exists throughout comes exactly
@@ -230,7 +230,7 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-     * of <code>range</code>; <code>size</code> counts all entries without that.
+     * of <code>range</code>; <code>size</code> counts all entries without reading any.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -241,12 +241,12 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix.
-     * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-     * <code>clear</code>.
+     * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+     * <code>clear</code> to remove everything.
      *
-     * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
-     * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-     * The key space, <code>client.kv</code>, removes a range atomically.
+     * <p>The entries are removed one by one, so other clients may see the range partly removed. An entry
+     * that is added meanwhile may stay. If the call fails or is cancelled, some entries may have been
+     * removed. The key space, <code>client.kv</code>, removes a range atomically.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>timeout</code>
@@ -286,9 +286,9 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
      *
-     * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-     * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-     * level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+     * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+     * needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -342,8 +342,8 @@ public final class DistributedSortedMap<K, V> {
      * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
      * whether it did. Both values together may have 1 MiB encoded.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-     * finds other bytes, that can take two more round trips.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+     * differ from the encoding of <code>old</code>, the call can take two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -375,8 +375,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-     * with a session; nothing if there is no entry.
+     * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+     * permanent or ends with a session, and nothing if there is no entry.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -435,8 +435,8 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Waits until each of these keys has had an entry, and returns the values that it found.
      *
-     * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-     * that share their prefix. It may miss an entry that is removed again at once.
+     * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+     * shares their common prefix. It may miss an entry that is removed again at once.
      *
      * @param options <code>timeout</code>
      */
@@ -543,10 +543,11 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -670,7 +671,7 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
          * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-         * of a prefix are in the order of their calls. Some numbers may be left out.
+         * of a prefix are in the order of their calls. Some numbers may be skipped.
          *
          * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
          * an entry of the session is removed again. With several partitions, calls that overlap may become
@@ -684,7 +685,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-         * of <code>range</code>; <code>size</code> counts all entries without that.
+         * of <code>range</code>; <code>size</code> counts all entries without reading any.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -695,12 +696,12 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix.
-         * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-         * <code>clear</code>.
+         * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+         * <code>clear</code> to remove everything.
          *
-         * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
-         * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-         * The key space, <code>client.kv</code>, removes a range atomically.
+         * <p>The entries are removed one by one, so other clients may see the range partly removed. An entry
+         * that is added meanwhile may stay. If the call fails or is cancelled, some entries may have been
+         * removed. The key space, <code>client.kv</code>, removes a range atomically.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -740,9 +741,9 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -796,8 +797,8 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -829,8 +830,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-         * with a session; nothing if there is no entry.
+         * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+         * permanent or ends with a session, and nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -889,8 +890,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
-         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-         * that share their prefix. It may miss an entry that is removed again at once.
+         * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+         * shares their common prefix. It may miss an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -963,10 +964,11 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -1103,7 +1105,7 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
          * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-         * of a prefix are in the order of their calls. Some numbers may be left out.
+         * of a prefix are in the order of their calls. Some numbers may be skipped.
          *
          * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
          * an entry of the session is removed again. With several partitions, calls that overlap may become
@@ -1122,7 +1124,7 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-         * of <code>range</code>; <code>size</code> counts all entries without that.
+         * of <code>range</code>; <code>size</code> counts all entries without reading any.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -1139,12 +1141,12 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix.
-         * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-         * <code>clear</code>.
+         * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+         * <code>clear</code> to remove everything.
          *
-         * <p>The entries are removed one by one, so others may see a part of the range. An entry that is
-         * added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
-         * The key space, <code>client.kv</code>, removes a range atomically.
+         * <p>The entries are removed one by one, so other clients may see the range partly removed. An entry
+         * that is added meanwhile may stay. If the call fails or is cancelled, some entries may have been
+         * removed. The key space, <code>client.kv</code>, removes a range atomically.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -1200,9 +1202,9 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on an entry that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -1289,8 +1291,8 @@ public final class DistributedSortedMap<K, V> {
          * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
          * whether it did. Both values together may have 1 MiB encoded.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1342,8 +1344,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns in how many seconds the entry expires: <code>Quorate.FOREVER</code> if it stays, or ends
-         * with a session; nothing if there is no entry.
+         * Returns the seconds until the entry expires. Returns <code>Quorate.FOREVER</code> if it is
+         * permanent or ends with a session, and nothing if there is no entry.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1425,8 +1427,8 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
-         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
-         * that share their prefix. It may miss an entry that is removed again at once.
+         * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
+         * shares their common prefix. It may miss an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -1521,10 +1523,11 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

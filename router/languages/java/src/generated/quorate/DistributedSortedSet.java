@@ -111,9 +111,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Iterates over the elements from <code>start</code> to before <code>end</code>, in order. Absent is
-     * no bound. <code>limit</code> is the most elements to return. <code>reverse</code> begins with the
-     * last one.
+     * Iterates over the elements from <code>start</code> to before <code>end</code>, in order. A bound of
+     * nothing leaves that side open. <code>limit</code> is the most elements to return.
+     * <code>reverse</code> begins with the last one.
      *
      * <p>Elements are read in pages of up to 1,000, each atomically; <code>pages</code> shows them with
      * their positions. An element that exists throughout comes exactly once. Throws DeletedException if
@@ -181,7 +181,7 @@ public final class DistributedSortedSet<K> {
 
     /**
      * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-     * <code>range</code>; <code>size</code> counts all elements without that.
+     * <code>range</code>; <code>size</code> counts all elements without reading any.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -192,12 +192,12 @@ public final class DistributedSortedSet<K> {
 
     /**
      * Removes the elements from <code>start</code> to before <code>end</code>, or those with a prefix.
-     * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-     * <code>clear</code>.
+     * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+     * <code>clear</code> to remove everything.
      *
-     * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
-     * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
-     * removed.
+     * <p>Up to 200 elements of a partition disappear atomically, and a larger range is removed in
+     * batches. An element that is added meanwhile may stay. If the call fails or is cancelled, some
+     * elements may have been removed.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>timeout</code>
@@ -255,9 +255,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Removes all other elements and returns how many it removed. A command goes through up to 200
-     * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-     * fails, some elements may have been removed.
+     * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+     * command goes through up to 200 elements of one partition and is atomic. An element that is added
+     * meanwhile may stay. If the call fails, some elements may have been removed.
      *
      * @param options <code>timeout</code>
      */
@@ -329,10 +329,11 @@ public final class DistributedSortedSet<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -451,7 +452,7 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-         * <code>range</code>; <code>size</code> counts all elements without that.
+         * <code>range</code>; <code>size</code> counts all elements without reading any.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -462,12 +463,12 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Removes the elements from <code>start</code> to before <code>end</code>, or those with a prefix.
-         * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-         * <code>clear</code>.
+         * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+         * <code>clear</code> to remove everything.
          *
-         * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
-         * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
-         * removed.
+         * <p>Up to 200 elements of a partition disappear atomically, and a larger range is removed in
+         * batches. An element that is added meanwhile may stay. If the call fails or is cancelled, some
+         * elements may have been removed.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -525,9 +526,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes all other elements and returns how many it removed. A command goes through up to 200
-         * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-         * fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+         * command goes through up to 200 elements of one partition and is atomic. An element that is added
+         * meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -565,10 +566,11 @@ public final class DistributedSortedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -719,7 +721,7 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-         * <code>range</code>; <code>size</code> counts all elements without that.
+         * <code>range</code>; <code>size</code> counts all elements without reading any.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -736,12 +738,12 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Removes the elements from <code>start</code> to before <code>end</code>, or those with a prefix.
-         * Returns how many it removed. Throws InvalidArgumentException without an argument: see
-         * <code>clear</code>.
+         * Returns how many it removed. Throws InvalidArgumentException if no argument is given; use
+         * <code>clear</code> to remove everything.
          *
-         * <p>Up to 200 elements of a partition disappear atomically, and more of them in parts. An element
-         * that is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
-         * removed.
+         * <p>Up to 200 elements of a partition disappear atomically, and a larger range is removed in
+         * batches. An element that is added meanwhile may stay. If the call fails or is cancelled, some
+         * elements may have been removed.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -819,9 +821,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes all other elements and returns how many it removed. A command goes through up to 200
-         * elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
-         * fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
+         * command goes through up to 200 elements of one partition and is atomic. An element that is added
+         * meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -866,10 +868,11 @@ public final class DistributedSortedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

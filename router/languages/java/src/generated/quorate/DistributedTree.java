@@ -14,8 +14,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
  * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
- * number to the name. Programs written for ZooKeeper build locks and elections from both; Quorate has
- * types of their own for these.
+ * number to the name. Programs written for ZooKeeper build locks and elections from these two
+ * options; Quorate has dedicated types for both.
  *
  * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
  * same at any depth.
@@ -43,7 +43,7 @@ public final class DistributedTree<V> {
      * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
      *
      * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
-     * new. Numbers only grow in a tree, and are never used again; some may be left out.
+     * new. Numbers only grow in a tree, and are never used again; some may be skipped.
      *
      * @param options <code>value</code> (V), <code>recursive</code> (Boolean), <code>session</code>
      * (Boolean), <code>sequential</code> (Boolean), <code>timeout</code>
@@ -107,9 +107,9 @@ public final class DistributedTree<V> {
      * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
      *
      * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-     * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
-     * no node is ever without its parent. If the call fails or is cancelled then, some may have been
-     * removed.
+     * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
+     * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
+     * some may have been removed.
      *
      * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
      */
@@ -193,10 +193,11 @@ public final class DistributedTree<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -237,7 +238,7 @@ public final class DistributedTree<V> {
          * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
          *
          * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
-         * new. Numbers only grow in a tree, and are never used again; some may be left out.
+         * new. Numbers only grow in a tree, and are never used again; some may be skipped.
          *
          * @param options <code>value</code> (V), <code>recursive</code> (Boolean), <code>session</code>
          * (Boolean), <code>sequential</code> (Boolean), <code>timeout</code>
@@ -301,9 +302,9 @@ public final class DistributedTree<V> {
          * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
          *
          * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
-         * no node is ever without its parent. If the call fails or is cancelled then, some may have been
-         * removed.
+         * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
+         * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
+         * some may have been removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
          */
@@ -341,10 +342,11 @@ public final class DistributedTree<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -386,7 +388,7 @@ public final class DistributedTree<V> {
          * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
          *
          * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
-         * new. Numbers only grow in a tree, and are never used again; some may be left out.
+         * new. Numbers only grow in a tree, and are never used again; some may be skipped.
          *
          * @param options <code>value</code> (V), <code>recursive</code> (Boolean), <code>session</code>
          * (Boolean), <code>sequential</code> (Boolean), <code>timeout</code>
@@ -478,9 +480,9 @@ public final class DistributedTree<V> {
          * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
          *
          * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear atomically; more of them in parts, from the end, so that
-         * no node is ever without its parent. If the call fails or is cancelled then, some may have been
-         * removed.
+         * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
+         * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
+         * some may have been removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
          */
@@ -527,10 +529,11 @@ public final class DistributedTree<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

@@ -58,9 +58,9 @@ public final class DistributedValue<V> {
     /**
      * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
      *
-     * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
-     * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-     * level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+     * other steps conditional on a value that was only read. It changes nothing, causes no event, and
+     * needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -88,7 +88,8 @@ public final class DistributedValue<V> {
     }
 
     /**
-     * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+     * Sets the value if it still has <code>revision</code>, where 0 means that it is unset. Returns
+     * whether it did.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -101,8 +102,8 @@ public final class DistributedValue<V> {
      * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
      * <code>replace</code>.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-     * finds other bytes, that can take two more round trips.
+     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+     * differ from the encoding of <code>old</code>, the call can take two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -148,10 +149,11 @@ public final class DistributedValue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -220,9 +222,9 @@ public final class DistributedValue<V> {
         /**
          * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on a value that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -250,7 +252,8 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+         * Sets the value if it still has <code>revision</code>, where 0 means that it is unset. Returns
+         * whether it did.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -263,8 +266,8 @@ public final class DistributedValue<V> {
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -294,10 +297,11 @@ public final class DistributedValue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -357,9 +361,9 @@ public final class DistributedValue<V> {
         /**
          * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
          *
-         * <p>As a step of a transaction it fails otherwise, so the other steps depend on a value that was
-         * only read. It changes nothing, causes no event, and needs only the right to read. Needs feature
-         * level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
+         * other steps conditional on a value that was only read. It changes nothing, causes no event, and
+         * needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -398,7 +402,8 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+         * Sets the value if it still has <code>revision</code>, where 0 means that it is unset. Returns
+         * whether it did.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -416,8 +421,8 @@ public final class DistributedValue<V> {
          * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
          * <code>replace</code>.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the cluster
-         * finds other bytes, that can take two more round trips.
+         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
+         * differ from the encoding of <code>old</code>, the call can take two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -458,10 +463,11 @@ public final class DistributedValue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

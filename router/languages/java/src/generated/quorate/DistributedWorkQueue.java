@@ -21,18 +21,19 @@ import java.util.function.Consumer;
  *
  * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
  * order in which they were submitted. A task that is returned takes its old place. From feature level
- * 14 on, one that keeps failing goes behind the ready tasks of its priority: after its third attempt,
- * when its pause or its timeout ends, and after its tenth lost worker.
+ * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
+ * attempt, when its pause or its timeout ends, and after its tenth lost worker.
  *
  * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
  * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
  * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
- * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
- * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
+ * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
+ * program, because the first write creates the queue, even if that write is a worker's
+ * <code>take</code>. <code>configure</code> changes the limit.
  *
- * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
- * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
- * and its <code>reason</code> says so.
+ * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
+ * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
+ * letter, too, and its <code>reason</code> says so.
  *
  * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
  * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -94,8 +95,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
-     * if the queue's limits permit none.
+     * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
+     * queue's limits permit none. The arguments are those of <code>take</code>.
      *
      * @param options <code>limit</code> (Duration), <code>timeout</code>
      */
@@ -114,9 +115,9 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
-     * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
-     * queue or client.
+     * Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
+     * each task whether it was completed; see <code>complete</code>. Throws InvalidArgumentException for
+     * a task of another queue or client.
      *
      * @param tasks The field <code>held</code> of each Task.
      *
@@ -127,10 +128,10 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
-     * next failure on. Dead letters stay until you <code>retry</code> them.
+     * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
+     * task from its next failure on. Dead letters stay until you <code>retry</code> them.
      *
-     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -139,12 +140,12 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
-     * limit.
+     * Limits what all workers together get from now on, and replaces the previous limits. nothing means
+     * no limit.
      *
      * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-     * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
-     * another 50 ms.
+     * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
+     * the rate allows in 50 ms.
      *
      * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
      * they have.
@@ -159,7 +160,7 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Returns what <code>setLimits</code> has set.
+     * Returns the queue's limits, as set by <code>setLimits</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -188,7 +189,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+     * Returns a task's value and state, or nothing if there is no such task, for example because it is
+     * completed.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -218,8 +220,8 @@ public final class DistributedWorkQueue<V> {
      * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
      *
      * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-     * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
-     * meanwhile stay.
+     * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
+     * submitted meanwhile stay.
      *
      * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
      */
@@ -240,7 +242,7 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Like <code>tasks</code>, for those that are not tried any more.
+     * Iterates over the dead letters, the tasks that are no longer retried, like <code>tasks</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -254,8 +256,8 @@ public final class DistributedWorkQueue<V> {
      * Watches the changes from now on. A task that is submitted is <code>put</code>. It is
      * <code>removed</code> when it is completed or removed, <code>returned</code> when it waits again
      * after an attempt or a <code>retry</code>, <code>died</code> when it becomes a dead letter, and
-     * <code>expired</code> when its time to live ends; <code>cleared</code> means all. An event's key is
-     * the task's id. The options are those of <code>watch</code>.
+     * <code>expired</code> when its time to live ends; <code>cleared</code> means that all tasks were
+     * removed. An event's key is the task's id. The options are those of <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -281,10 +283,11 @@ public final class DistributedWorkQueue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-     * continues in the background. Throws TypeMismatchException if the name has another type.
+     * <p>Its holders lose their grants, and other clients get none until the holders have released
+     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+     * another type.
      *
      * @param options <code>timeout</code>
      */
@@ -385,8 +388,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
-         * if the queue's limits permit none.
+         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
+         * queue's limits permit none. The arguments are those of <code>take</code>.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -405,9 +408,9 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
-         * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
-         * queue or client.
+         * Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
+         * each task whether it was completed; see <code>complete</code>. Throws InvalidArgumentException for
+         * a task of another queue or client.
          *
          * @param tasks The field <code>held</code> of each Task.
          *
@@ -418,10 +421,10 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
-         * next failure on. Dead letters stay until you <code>retry</code> them.
+         * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
+         * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -430,12 +433,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
-         * limit.
+         * Limits what all workers together get from now on, and replaces the previous limits. nothing means
+         * no limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-         * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
-         * another 50 ms.
+         * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
+         * the rate allows in 50 ms.
          *
          * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
          * they have.
@@ -450,7 +453,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns what <code>setLimits</code> has set.
+         * Returns the queue's limits, as set by <code>setLimits</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -479,7 +482,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+         * Returns a task's value and state, or nothing if there is no such task, for example because it is
+         * completed.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -509,8 +513,8 @@ public final class DistributedWorkQueue<V> {
          * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
          *
          * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
-         * meanwhile stay.
+         * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
+         * submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */
@@ -530,10 +534,11 @@ public final class DistributedWorkQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */
@@ -629,8 +634,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
-         * if the queue's limits permit none.
+         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
+         * queue's limits permit none. The arguments are those of <code>take</code>.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -660,9 +665,9 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
-         * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
-         * queue or client.
+         * Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
+         * each task whether it was completed; see <code>complete</code>. Throws InvalidArgumentException for
+         * a task of another queue or client.
          *
          * @param tasks The field <code>held</code> of each Task.
          *
@@ -676,10 +681,10 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Changes how often a task may fail, for all clients; 0: no limit. It applies to each task from its
-         * next failure on. Dead letters stay until you <code>retry</code> them.
+         * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
+         * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -690,12 +695,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. Absent: no
-         * limit.
+         * Limits what all workers together get from now on, and replaces the previous limits. nothing means
+         * no limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-         * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
-         * another 50 ms.
+         * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
+         * the rate allows in 50 ms.
          *
          * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
          * they have.
@@ -715,7 +720,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns what <code>setLimits</code> has set.
+         * Returns the queue's limits, as set by <code>setLimits</code>.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -753,7 +758,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+         * Returns a task's value and state, or nothing if there is no such task, for example because it is
+         * completed.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -793,8 +799,8 @@ public final class DistributedWorkQueue<V> {
          * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
          *
          * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
-         * meanwhile stay.
+         * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
+         * submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */
@@ -817,10 +823,11 @@ public final class DistributedWorkQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
-         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
-         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-         * continues in the background. Throws TypeMismatchException if the name has another type.
+         * <p>Its holders lose their grants, and other clients get none until the holders have released
+         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
+         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
+         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
+         * another type.
          *
          * @param options <code>timeout</code>
          */

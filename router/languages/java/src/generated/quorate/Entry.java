@@ -4,17 +4,18 @@ package quorate;
 /**
  * The value of a key, with its revisions and expiry.
  *
- * @param value A <code>UnreadableException</code> if the stored bytes are not a valid value.
+ * @param value The entry's value, or a <code>UnreadableException</code> if the stored bytes cannot be
+ * decoded.
  *
  * @param revision The revision of the change that set the value. It only grows.
  *
  * @param created The revision of the change that created the entry.
  *
- * @param expires When the entry expires, in the group's log time in ms; absent: never. Null if
- * absent.
+ * @param expires When the entry expires, in milliseconds of the group's log time, or nothing if it
+ * never does. Null if absent.
  *
- * @param session The number of the session that the entry ends with; absent: it is not bound to a
- * session. Null if absent.
+ * @param session The number of the session that the entry ends with, or nothing if it is not bound to
+ * a session. Null if absent.
  */
 public record Entry<V>(
     V value,

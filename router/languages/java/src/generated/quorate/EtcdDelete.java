@@ -4,8 +4,8 @@ package quorate;
 /**
  * Removes an entry, or a range of them.
  *
- * @param rangeEnd Empty: only <code>key</code>; <code>b"&#92;0"</code>: to the last key; otherwise
- * the range ends before this key.
+ * @param rangeEnd The end of the range. If it is empty, the range is only <code>key</code>. With
+ * <code>b"&#92;0"</code>, the range has no upper bound. Otherwise it ends before this key.
  *
  * @param flags 1: return the previous entries.
  */

@@ -6,7 +6,7 @@ import java.util.List;
 /**
  * The result of a delete.
  *
- * @param deleted How many entries it has removed.
+ * @param deleted The number of entries that the delete has removed.
  *
  * @param entries The removed entries, if the step has <code>PREVIOUS</code>.
  */

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * An entry.
+ * An entry of an etcd key space: a key and its value, with its revisions, version and lease.
  *
  * @param modRevision The revision of the last change.
  *
@@ -10,7 +10,7 @@ package quorate;
  *
  * @param version The number of puts since the key was created, including the first.
  *
- * @param lease The id of the lease that the entry is attached to; 0: none.
+ * @param lease The id of the lease that the entry is attached to, or 0 if it has none.
  */
 public record EtcdEntry(
     byte[] key,

@@ -2,11 +2,11 @@
 package quorate;
 
 /**
- * How long a lease lasts.
+ * A lease's time to live, and how much of it remains.
  *
- * @param ttl Its time to live in seconds.
+ * @param ttl The lease's time to live in seconds.
  *
- * @param left Seconds until it ends, unless it is renewed.
+ * @param left Seconds until the lease ends, unless it is renewed.
  */
 public record EtcdLease(
     long ttl,

@@ -2,13 +2,15 @@
 package quorate;
 
 /**
- * Reads an entry, or a range of them. A filter of 0 is off.
+ * Reads an entry, or a range of them. The <code>min</code> and <code>max</code> fields filter by
+ * revision; 0 turns a filter off.
  *
- * @param rangeEnd As in <code>EtcdDelete</code>.
+ * @param rangeEnd The end of the range, as in <code>EtcdDelete</code>. If it is empty, only
+ * <code>key</code> is read.
  *
- * @param revision Read as it was at that revision; 0: now.
+ * @param revision The revision at which to read, or 0 for the current state.
  *
- * @param limit The maximum number of entries to return; 0: all.
+ * @param limit The maximum number of entries to return, or 0 for no limit.
  *
  * @param flags Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.
  */

@@ -10,8 +10,9 @@ import java.util.List;
  *
  * @param held Whether all checks held.
  *
- * @param results For each step that ran: the previous <code>EtcdEntry</code> or nothing of a put, and
- * otherwise an <code>EtcdDeleted</code>, <code>EtcdPage</code> or <code>EtcdOutcome</code>.
+ * @param results The result of each step that ran. For a put, it is the previous
+ * <code>EtcdEntry</code> or nothing. For the other steps, it is an <code>EtcdDeleted</code>,
+ * <code>EtcdPage</code> or <code>EtcdOutcome</code>.
  */
 public record EtcdResult(
     long revision,

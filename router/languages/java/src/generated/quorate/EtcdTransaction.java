@@ -8,8 +8,8 @@ import java.util.List;
  * <code>otherwise</code> if not. All checks, including those of nested transactions, are evaluated
  * before the first step runs.
  *
- * @param then <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
- * <code>EtcdTransaction</code>.
+ * @param then The steps that run if all checks hold. Each is an <code>EtcdPut</code>,
+ * <code>EtcdDelete</code>, <code>EtcdRange</code> or <code>EtcdTransaction</code>.
  */
 public record EtcdTransaction(
     List<EtcdCheck> checks,

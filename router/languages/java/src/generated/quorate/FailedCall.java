@@ -6,9 +6,11 @@ import java.util.List;
 /**
  * A timer or a call of <code>sessionEnded</code> that has failed, and changed nothing.
  *
- * @param id Its number in its state machine, for <code>retry</code> and <code>drop</code>.
+ * @param id The call's id within its state machine. Pass it to <code>retry</code> or
+ * <code>drop</code>.
  *
- * @param unixMs When it failed, in milliseconds since 1970. The nodes logged its error then.
+ * @param unixMs The time of the failure, in Unix milliseconds. Use it to find the error in the nodes'
+ * logs.
  */
 public record FailedCall<V>(
     long id,

@@ -37,7 +37,7 @@ public final class HeldLocks extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -61,7 +61,7 @@ public final class HeldLocks extends Held {
         private Async() {}
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -86,7 +86,7 @@ public final class HeldLocks extends Held {
         private Steps() {}
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

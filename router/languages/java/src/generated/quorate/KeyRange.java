@@ -4,9 +4,10 @@ package quorate;
 /**
  * The message <code>KeyRange</code>.
  *
- * @param start The first key of the range; absent: it begins with the first of all. Null if absent.
+ * @param start The first key of the range, or nothing if the range has no lower bound. Null if
+ * absent.
  *
- * @param end The range ends before this key; absent: with the last of all. Null if absent.
+ * @param end The range ends before this key. Absent if the range has no upper bound. Null if absent.
  */
 public record KeyRange<K>(
     K start,

@@ -6,11 +6,12 @@ import java.time.Duration;
 /**
  * The range of revisions of a key space that can be read.
  *
- * @param oldest The oldest revision that can be read; 0: any.
+ * @param oldest The oldest revision that can be read, or 0 if nothing is compacted.
  *
- * @param latest The present revision.
+ * @param latest The current revision.
  *
- * @param seconds For how long revisions are kept; absent: until <code>compact</code>. Null if absent.
+ * @param seconds For how many seconds revisions are kept, or nothing if they stay until
+ * <code>compact</code>. Null if absent.
  */
 public record KvHistory(
     long oldest,

@@ -46,7 +46,7 @@ public final class KvLease<K> {
     }
 
     /**
-     * Returns how long the lease lasts, or nothing if it has ended.
+     * Returns the lease's time to live and its remaining time, or nothing if it has ended.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -99,7 +99,7 @@ public final class KvLease<K> {
         }
 
         /**
-         * Returns how long the lease lasts, or nothing if it has ended.
+         * Returns the lease's time to live and its remaining time, or nothing if it has ended.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -144,7 +144,7 @@ public final class KvLease<K> {
         }
 
         /**
-         * Returns how long the lease lasts, or nothing if it has ended.
+         * Returns the lease's time to live and its remaining time, or nothing if it has ended.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */

@@ -9,8 +9,8 @@ import java.util.Map;
  *
  * @param items Keys with their entries, in order.
  *
- * @param more Whether the range has more entries: the limit was reached. Or a compaction came before
- * the client had read all beyond the first 256 KiB.
+ * @param more Whether the range has more entries than this page. That happens if the limit was
+ * reached, or if a compaction came before the client had read the part beyond the first 256 KiB.
  */
 public record KvPage<K, V>(
     List<Map.Entry<K, KvEntry<V>>> items,

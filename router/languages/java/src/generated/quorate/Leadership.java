@@ -6,7 +6,7 @@ import java.util.List;
 /**
  * The leader of an election, and the candidates who wait.
  *
- * @param leader Absent if there is no leader. Null if absent.
+ * @param leader The current leader, or nothing if there is none. Null if absent.
  *
  * @param term The leader's fencing token, which grows with each leader; 0 if there is no leader.
  *

@@ -4,12 +4,13 @@ package quorate;
 import java.time.Duration;
 
 /**
- * How long a lease lasts.
+ * A lease's time to live, and how much of it remains.
  *
- * @param ttl Its time to live in seconds. Absent: it ends with a client's session. Null if absent.
+ * @param ttl The lease's time to live in seconds, or nothing if it ends with a client's session. Null
+ * if absent.
  *
- * @param left Seconds until it ends, unless it is renewed before, counted at the last write to the
- * Raft group. Absent without a time to live. Null if absent.
+ * @param left Seconds until the lease ends unless it is renewed, as of the last write to the Raft
+ * group. Absent if the lease has no time to live. Null if absent.
  */
 public record LeaseInfo(
     Duration ttl,

@@ -4,11 +4,12 @@ package quorate;
 /**
  * An entry of a log.
  *
- * @param index Its place in the log, from 0. It never changes.
+ * @param index The entry's position in the log, counted from 0. It never changes.
  *
- * @param value A <code>UnreadableException</code> if the bytes are not a valid value.
+ * @param value The entry's value, or a <code>UnreadableException</code> if the stored bytes cannot be
+ * decoded.
  *
- * @param revision The revision of its append.
+ * @param revision The revision at which the entry was appended.
  */
 public record LogEntry<V>(
     long index,

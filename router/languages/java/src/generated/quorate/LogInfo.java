@@ -16,7 +16,8 @@ import java.time.Duration;
  *
  * @param maxBytes  Null if absent.
  *
- * @param maxAge The retention limits, see <code>retain</code>; absent: no limit. Null if absent.
+ * @param maxAge The retention limits, as set by <code>retain</code>. nothing means no limit. Null if
+ * absent.
  */
 public record LogInfo(
     long first,

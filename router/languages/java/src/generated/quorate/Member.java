@@ -4,7 +4,7 @@ package quorate;
 /**
  * A member of a group.
  *
- * @param id Chosen by the client that joined.
+ * @param id The member's id, chosen by the client that joined.
  *
  * @param metadata The data that the client gave about itself, such as its address.
  *

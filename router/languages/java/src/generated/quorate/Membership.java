@@ -47,7 +47,8 @@ public final class Membership<K, V> extends Held {
 
     /**
      * Replaces the metadata. Throws SessionLostException if the lease is lost, and
-     * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+     * <code>MembershipEndedException</code> after <code>leave</code>, as the other methods of a
+     * membership do.
      *
      * @param options <code>timeout</code>
      */
@@ -56,11 +57,11 @@ public final class Membership<K, V> extends Held {
     }
 
     /**
-     * Waits for the next message to this member or to any, and returns it.
+     * Waits for the next message to this member or to any member, and returns it.
      *
-     * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
-     * goes to another one, and a message to this member waits until it comes back within its grace
-     * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+     * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
+     * member goes to another member, and a message to this member waits for it to rejoin within its grace
+     * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
      *
      * @param options <code>timeout</code>
      */
@@ -79,7 +80,7 @@ public final class Membership<K, V> extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -145,7 +146,8 @@ public final class Membership<K, V> extends Held {
 
         /**
          * Replaces the metadata. Throws SessionLostException if the lease is lost, and
-         * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+         * <code>MembershipEndedException</code> after <code>leave</code>, as the other methods of a
+         * membership do.
          *
          * @param options <code>timeout</code>
          */
@@ -154,11 +156,11 @@ public final class Membership<K, V> extends Held {
         }
 
         /**
-         * Waits for the next message to this member or to any, and returns it.
+         * Waits for the next message to this member or to any member, and returns it.
          *
-         * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
-         * goes to another one, and a message to this member waits until it comes back within its grace
-         * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+         * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
+         * member goes to another member, and a message to this member waits for it to rejoin within its grace
+         * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
          *
          * @param options <code>timeout</code>
          */
@@ -177,7 +179,7 @@ public final class Membership<K, V> extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -217,7 +219,8 @@ public final class Membership<K, V> extends Held {
 
         /**
          * Replaces the metadata. Throws SessionLostException if the lease is lost, and
-         * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+         * <code>MembershipEndedException</code> after <code>leave</code>, as the other methods of a
+         * membership do.
          *
          * @param options <code>timeout</code>
          */
@@ -228,11 +231,11 @@ public final class Membership<K, V> extends Held {
         }
 
         /**
-         * Waits for the next message to this member or to any, and returns it.
+         * Waits for the next message to this member or to any member, and returns it.
          *
-         * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
-         * goes to another one, and a message to this member waits until it comes back within its grace
-         * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+         * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
+         * member goes to another member, and a message to this member waits for it to rejoin within its grace
+         * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
          *
          * @param options <code>timeout</code>
          */
@@ -258,7 +261,7 @@ public final class Membership<K, V> extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

@@ -4,9 +4,9 @@ package quorate;
 /**
  * A namespace in the list of <code>namespaces</code>.
  *
- * @param name Empty for the default namespace.
+ * @param name The namespace's name; empty for the default namespace.
  *
- * @param primitives How many primitives it has.
+ * @param primitives The number of primitives in the namespace.
  */
 public record Namespace(
     String name,

@@ -31,7 +31,7 @@ public final class Permit extends Held {
     }
 
     /**
-     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
      * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
      * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -44,7 +44,7 @@ public final class Permit extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -68,7 +68,7 @@ public final class Permit extends Held {
         private Async() {}
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -81,7 +81,7 @@ public final class Permit extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -106,7 +106,7 @@ public final class Permit extends Held {
         private Steps() {}
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -122,7 +122,7 @@ public final class Permit extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

@@ -4,9 +4,9 @@ package quorate;
 /**
  * The numbers of a semaphore's permits at one moment.
  *
- * @param limit All permits, free or taken.
+ * @param limit The total number of permits, free or taken.
  *
- * @param available The free ones.
+ * @param available The number of free permits.
  *
  * @param waiting The number of calls that wait.
  */

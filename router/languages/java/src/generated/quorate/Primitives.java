@@ -175,7 +175,8 @@ public class Primitives {
     }
 
     /**
-     * One holder at a time among all clients of the cluster, first come, first served.
+     * A distributed mutex: it has one holder at a time among all clients of the cluster, first come,
+     * first served.
      *
      * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
      * it along, and have the resource reject lower tokens. For co-located data, write in a transaction
@@ -315,8 +316,8 @@ public class Primitives {
      * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
-     * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
-     * of a taker. <code>configure</code> changes it.
+     * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
+     * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -351,8 +352,8 @@ public class Primitives {
      * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
-     * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
-     * of a taker. <code>configure</code> changes it.
+     * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
+     * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
@@ -495,18 +496,19 @@ public class Primitives {
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
      * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, one that keeps failing goes behind the ready tasks of its priority: after its third attempt,
-     * when its pause or its timeout ends, and after its tenth lost worker.
+     * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
+     * attempt, when its pause or its timeout ends, and after its tenth lost worker.
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
-     * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
+     * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
+     * program, because the first write creates the queue, even if that write is a worker's
+     * <code>take</code>. <code>configure</code> changes the limit.
      *
-     * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
-     * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
-     * and its <code>reason</code> says so.
+     * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
+     * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
+     * letter, too, and its <code>reason</code> says so.
      *
      * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -538,18 +540,19 @@ public class Primitives {
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
      * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, one that keeps failing goes behind the ready tasks of its priority: after its third attempt,
-     * when its pause or its timeout ends, and after its tenth lost worker.
+     * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
+     * attempt, when its pause or its timeout ends, and after its tenth lost worker.
      *
      * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
-     * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * write creates the queue, even if it is a worker's. <code>configure</code> changes it.
+     * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
+     * program, because the first write creates the queue, even if that write is a worker's
+     * <code>take</code>. <code>configure</code> changes the limit.
      *
-     * <p>A worker that is stopped, killed or partitioned has not failed. But a task may crash its
-     * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
-     * and its <code>reason</code> says so.
+     * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
+     * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
+     * letter, too, and its <code>reason</code> says so.
      *
      * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -572,9 +575,9 @@ public class Primitives {
     /**
      * A number of permits for all clients of the cluster, such as ten connections to a database.
      *
-     * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
-     * one. Another handle must give the same number or none. <code>resize</code> changes the number
-     * later. Handles may then give the first number, the current one or none.
+     * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
+     * default is 1. Another handle must give the same number or none. <code>resize</code> changes the
+     * number later. Handles may then give the first number, the current one or none.
      *
      * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
      * task may hold several grants, and only the grant itself releases its permits.
@@ -854,7 +857,7 @@ public class Primitives {
      * A count that clients count down, while others wait until it is 0: "continue when all five have
      * started".
      *
-     * <p><code>count</code> is the first count if this call creates the latch; without it that is 1.
+     * <p><code>count</code> sets the initial count if this call creates the latch; the default is 1.
      * Another handle must give the same number or none. A latch stays open once its count is 0, until
      * <code>reset</code>.
      *
@@ -875,17 +878,17 @@ public class Primitives {
      * A barrier at which a fixed number of parties wait for each other. Each call is a party, even if
      * several come from one client.
      *
-     * <p><code>await</code> returns once <code>parties</code> calls wait, and the next ones wait for each
-     * other again. <code>enter</code> and <code>leave</code> are for work in rounds: all begin together,
-     * and all have finished before any continues.
+     * <p><code>await</code> returns once <code>parties</code> calls wait, and the barrier then starts
+     * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all begin
+     * together, and all have finished before any continues.
      *
-     * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
-     * Another handle must give the same number or none. <code>configure</code> changes it.
+     * <p><code>parties</code> sets the number of parties if this call creates the barrier; the default is
+     * 2. Another handle must give the same number or none. <code>configure</code> changes it.
      *
      * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
      * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
      * <code>reset</code>. A cancelled call breaks nothing. Rounds are never broken: a party that is lost
-     * has left.
+     * counts as having left.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>parties</code> (Long), <code>read</code> (ReadLevel)
@@ -901,8 +904,8 @@ public class Primitives {
     }
 
     /**
-     * Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
-     * generator is deleted, the next one of its name continues after them.
+     * Generates numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If
+     * the generator is deleted, a new generator with the same name continues after these numbers.
      *
      * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
      * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
@@ -922,12 +925,12 @@ public class Primitives {
     }
 
     /**
-     * Entries in the order of their appends, which all clients can read, and read again.
+     * An append-only sequence of entries, which all clients can read any number of times.
      *
-     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
-     * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
-     * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
-     * resumes where it stopped.
+     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
+     * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
+     * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
+     * cluster, it resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
      * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
@@ -952,12 +955,12 @@ public class Primitives {
     }
 
     /**
-     * Entries in the order of their appends, which all clients can read, and read again.
+     * An append-only sequence of entries, which all clients can read any number of times.
      *
-     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
-     * <code>tail</code> also follows new entries. <code>consume</code> does so for a named consumer,
-     * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
-     * resumes where it stopped.
+     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
+     * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
+     * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
+     * cluster, it resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
      * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
@@ -985,9 +988,9 @@ public class Primitives {
      * A replicated state machine of your own class; see <code>StateMachine</code>.
      *
      * <p><code>kind</code> is the class, or its name, which stands for its version 1;
-     * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
-     * MODULE</code>. The first call creates the machine. With a class of a higher version than the
-     * machine's, the first command upgrades it, once all nodes know that version. Without
+     * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
+     * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
+     * the machine's, the first command upgrades it, once all nodes know that version. Without
      * <code>kind</code> you use the machine as it is.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
@@ -1014,9 +1017,9 @@ public class Primitives {
      * A replicated state machine of your own class; see <code>StateMachine</code>.
      *
      * <p><code>kind</code> is the class, or its name, which stands for its version 1;
-     * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
-     * MODULE</code>. The first call creates the machine. With a class of a higher version than the
-     * machine's, the first command upgrades it, once all nodes know that version. Without
+     * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
+     * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
+     * the machine's, the first command upgrades it, once all nodes know that version. Without
      * <code>kind</code> you use the machine as it is.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
@@ -1048,8 +1051,8 @@ public class Primitives {
      *
      * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
      * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
-     * number to the name. Programs written for ZooKeeper build locks and elections from both; Quorate has
-     * types of their own for these.
+     * number to the name. Programs written for ZooKeeper build locks and elections from these two
+     * options; Quorate has dedicated types for both.
      *
      * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
      * same at any depth.
@@ -1080,8 +1083,8 @@ public class Primitives {
      *
      * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
      * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
-     * number to the name. Programs written for ZooKeeper build locks and elections from both; Quorate has
-     * types of their own for these.
+     * number to the name. Programs written for ZooKeeper build locks and elections from these two
+     * options; Quorate has dedicated types for both.
      *
      * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
      * same at any depth.
@@ -1109,14 +1112,14 @@ public class Primitives {
      *
      * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
      * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
-     * number that only grows. Some numbers are left out. The changes of a transaction have the same
+     * number that only grows. Revisions are not consecutive. The changes of a transaction have the same
      * revision.
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
      * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
      * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
-     * names that one. So does a revision from before the key space was created, such as one of a deleted
-     * key space of the same name.
+     * names the oldest revision. So does reading a revision from before the key space was created, such
+     * as one of a deleted key space of the same name.
      *
      * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
      * groups.
@@ -1145,14 +1148,14 @@ public class Primitives {
      *
      * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
      * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
-     * number that only grows. Some numbers are left out. The changes of a transaction have the same
+     * number that only grows. Revisions are not consecutive. The changes of a transaction have the same
      * revision.
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
      * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
      * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
-     * names that one. So does a revision from before the key space was created, such as one of a deleted
-     * key space of the same name.
+     * names the oldest revision. So does reading a revision from before the key space was created, such
+     * as one of a deleted key space of the same name.
      *
      * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
      * groups.
@@ -1255,8 +1258,8 @@ public class Primitives {
 
     /**
      * Lists the namespaces that have primitives, ordered by name. Each item has <code>name</code>, which
-     * is empty for the default namespace, and <code>primitives</code>, their number. That may be off
-     * while slots move.
+     * is empty for the default namespace, and <code>primitives</code>, their number. That number may be
+     * inexact while slots move.
      *
      * <p>Throws <code>PermissionDeniedException</code> without the right to read everything, and
      * <code>ProtocolException</code> if a node runs a release that cannot list namespaces.
@@ -1279,10 +1282,10 @@ public class Primitives {
      * the right <code>admin</code>.
      *
      * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
-     * half a second. A holder lets go when it releases its grant, and at the latest when its lease has no
-     * time left. A caller that deletes what it has acquired itself lets go by that, even if it has passed
-     * the grant on. Calls that wait go on, in a new order. They create the name again with its first
-     * settings, so a semaphore forgets a <code>resize</code>.
+     * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
+     * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
+     * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
+     * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
      *
      * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
      * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other
@@ -1346,10 +1349,10 @@ public class Primitives {
          * the right <code>admin</code>.
          *
          * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
-         * half a second. A holder lets go when it releases its grant, and at the latest when its lease has no
-         * time left. A caller that deletes what it has acquired itself lets go by that, even if it has passed
-         * the grant on. Calls that wait go on, in a new order. They create the name again with its first
-         * settings, so a semaphore forgets a <code>resize</code>.
+         * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
+         * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
+         * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
+         * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
          *
          * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
          * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other
@@ -1418,10 +1421,10 @@ public class Primitives {
          * the right <code>admin</code>.
          *
          * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
-         * half a second. A holder lets go when it releases its grant, and at the latest when its lease has no
-         * time left. A caller that deletes what it has acquired itself lets go by that, even if it has passed
-         * the grant on. Calls that wait go on, in a new order. They create the name again with its first
-         * settings, so a semaphore forgets a <code>resize</code>.
+         * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
+         * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
+         * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
+         * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
          *
          * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
          * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other

@@ -2,8 +2,8 @@
 package quorate;
 
 /**
- * A step that sets the entry of <code>key</code>. With <code>lease</code>, the entry ends with it.
- * Its result is nothing.
+ * A step that sets the entry of <code>key</code>. With <code>lease</code>, the entry is removed when
+ * that lease ends. The step's result is nothing.
  *
  * @param lease  Null if absent.
  */

@@ -24,7 +24,7 @@ public final class ReadGrant extends Held {
     }
 
     /**
-     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
      * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
      * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -37,7 +37,7 @@ public final class ReadGrant extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -61,7 +61,7 @@ public final class ReadGrant extends Held {
         private Async() {}
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -74,7 +74,7 @@ public final class ReadGrant extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -99,7 +99,7 @@ public final class ReadGrant extends Held {
         private Steps() {}
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -115,7 +115,7 @@ public final class ReadGrant extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

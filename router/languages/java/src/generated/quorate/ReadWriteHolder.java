@@ -9,7 +9,7 @@ package quorate;
  *
  * @param token The grant's fencing token.
  *
- * @param writes Whether it holds the lock for writing.
+ * @param writes Whether this holder has the lock for writing.
  */
 public record ReadWriteHolder(
     long session,

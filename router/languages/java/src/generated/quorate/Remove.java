@@ -3,7 +3,7 @@ package quorate;
 
 /**
  * A step that removes the entry of <code>key</code>, or all entries of a range or a prefix. Its
- * result says whether there was one.
+ * result says whether any entry was removed.
  *
  * @param key  Null if absent.
  *

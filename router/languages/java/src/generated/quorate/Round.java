@@ -24,8 +24,9 @@ public final class Round extends Held {
     }
 
     /**
-     * Leaves, and waits until all other parties have left or are lost. Throws SessionLostException if the
-     * lease is lost. A cancelled call has left.
+     * Leaves the round, and waits until all other parties have left or are lost. Throws
+     * SessionLostException if the lease is lost. If the call is cancelled, the client still leaves the
+     * round.
      *
      * @param options <code>timeout</code>
      */
@@ -34,7 +35,7 @@ public final class Round extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -58,8 +59,9 @@ public final class Round extends Held {
         private Async() {}
 
         /**
-         * Leaves, and waits until all other parties have left or are lost. Throws SessionLostException if the
-         * lease is lost. A cancelled call has left.
+         * Leaves the round, and waits until all other parties have left or are lost. Throws
+         * SessionLostException if the lease is lost. If the call is cancelled, the client still leaves the
+         * round.
          *
          * @param options <code>timeout</code>
          */
@@ -68,7 +70,7 @@ public final class Round extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -93,8 +95,9 @@ public final class Round extends Held {
         private Steps() {}
 
         /**
-         * Leaves, and waits until all other parties have left or are lost. Throws SessionLostException if the
-         * lease is lost. A cancelled call has left.
+         * Leaves the round, and waits until all other parties have left or are lost. Throws
+         * SessionLostException if the lease is lost. If the call is cancelled, the client still leaves the
+         * round.
          *
          * @param options <code>timeout</code>
          */
@@ -105,7 +108,7 @@ public final class Round extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

@@ -39,14 +39,14 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * 1 when the task is tried for the first time.
+     * The number of this attempt, starting at 1.
      */
     public long attempt() {
         return fields.decode(in -> in.one(5, Codec.INT));
     }
 
     /**
-     * The priority that it was submitted with.
+     * The priority that the task was submitted with.
      */
     public long priority() {
         return fields.decode(in -> in.one(6, Codec.INT));
@@ -85,8 +85,8 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
-     * the worker does not have the task any more.
+     * Sets a new timeout, in seconds from now, or removes the timeout if <code>limit</code> is absent.
+     * Returns false if the worker does not have the task any more.
      *
      * @param limit <code>Quorate.FOREVER</code>: never.
      *
@@ -97,7 +97,7 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -147,8 +147,8 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
-         * the worker does not have the task any more.
+         * Sets a new timeout, in seconds from now, or removes the timeout if <code>limit</code> is absent.
+         * Returns false if the worker does not have the task any more.
          *
          * @param limit <code>Quorate.FOREVER</code>: never.
          *
@@ -159,7 +159,7 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -218,8 +218,8 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Sets a new timeout, in seconds from now; <code>Quorate.FOREVER</code>: no timeout. Returns false if
-         * the worker does not have the task any more.
+         * Sets a new timeout, in seconds from now, or removes the timeout if <code>limit</code> is absent.
+         * Returns false if the worker does not have the task any more.
          *
          * @param limit <code>Quorate.FOREVER</code>: never.
          *
@@ -235,7 +235,7 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

@@ -4,9 +4,10 @@ package quorate;
 /**
  * A task in a work queue, as listings show it.
  *
- * @param value A <code>UnreadableException</code> if the bytes are not a valid value.
+ * @param value The task's value, or a <code>UnreadableException</code> if the stored bytes cannot be
+ * decoded.
  *
- * @param attempts How often a worker got it.
+ * @param attempts How many times a worker has taken the task.
  *
  * @param state <code>ready</code>, <code>delayed</code>, <code>assigned</code> to a worker, or
  * <code>dead</code>.
@@ -17,7 +18,8 @@ package quorate;
  * @param reason Why the task is dead; empty if it is not.
  *
  * @param error The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty
- * if that attempt ended without one, in a transaction's result, and below feature level 13.
+ * if that attempt ended without an error, if this object is a transaction's result, or below feature
+ * level 13.
  */
 public record TaskInfo<V>(
     long id,

@@ -40,7 +40,7 @@ public final class Term extends Held {
     }
 
     /**
-     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
      * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
      * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -53,7 +53,7 @@ public final class Term extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -86,7 +86,7 @@ public final class Term extends Held {
         }
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -99,7 +99,7 @@ public final class Term extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -137,7 +137,7 @@ public final class Term extends Held {
         }
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -153,7 +153,7 @@ public final class Term extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *

@@ -6,7 +6,8 @@ import java.util.List;
 /**
  * The result of a transaction.
  *
- * @param held Whether all checks held, so that the first steps ran and not the others.
+ * @param held Whether all checks held, so that the steps of <code>then</code> ran instead of those of
+ * <code>otherwise</code>.
  *
  * @param revision The revision of the transaction, and of the entries that it set.
  *

@@ -6,13 +6,15 @@ import java.time.Duration;
 /**
  * The limits of a work queue; see <code>setLimits</code>.
  *
- * @param rate This many tasks start in <code>per</code> seconds; absent: any number. Null if absent.
+ * @param rate The most tasks that start in <code>per</code> seconds, or nothing for no limit. Null if
+ * absent.
  *
  * @param per  Null if absent.
  *
- * @param burst This many may start together after a pause. Null if absent.
+ * @param burst The most tasks that may start together after a pause. Null if absent.
  *
- * @param running Workers have at most this many tasks at once; absent: any number. Null if absent.
+ * @param running The most tasks that all workers together may have at once, or nothing for no limit.
+ * Null if absent.
  */
 public record WorkLimits(
     Long rate,

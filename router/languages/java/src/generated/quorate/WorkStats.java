@@ -6,9 +6,9 @@ package quorate;
  *
  * @param waiting Workers that wait for a task.
  *
- * @param submitted All tasks since the queue was created.
+ * @param submitted The number of tasks submitted since the queue was created.
  *
- * @param completed The number of those that a worker completed.
+ * @param completed The number of tasks completed since the queue was created.
  */
 public record WorkStats(
     long ready,

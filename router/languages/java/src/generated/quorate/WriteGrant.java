@@ -37,7 +37,7 @@ public final class WriteGrant extends Held {
     }
 
     /**
-     * Asks the cluster whether it is still held. Returns false if it is lost or released.
+     * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
      * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
      * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -50,7 +50,7 @@ public final class WriteGrant extends Held {
     }
 
     /**
-     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
      *
      * <p>If the call is cancelled, the release continues in the background.
      *
@@ -87,7 +87,7 @@ public final class WriteGrant extends Held {
         }
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -100,7 +100,7 @@ public final class WriteGrant extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
@@ -140,7 +140,7 @@ public final class WriteGrant extends Held {
         }
 
         /**
-         * Asks the cluster whether it is still held. Returns false if it is lost or released.
+         * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
          * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
          * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
@@ -156,7 +156,7 @@ public final class WriteGrant extends Held {
         }
 
         /**
-         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
          *
          * <p>If the call is cancelled, the release continues in the background.
          *
