@@ -94,7 +94,7 @@ def _address(url: str, host: str) -> str:
         name.encode("idna")
     except UnicodeError:
         raise ValueError(
-            f"{name!r} is not a host name: between its dots stand 1 to 63 characters each"
+            f"{name!r} is not a host name: each label must have 1 to 63 characters"
         ) from None
     return f"[{name}]:{port or PORT}" if ":" in name else f"{name}:{port or PORT}"
 

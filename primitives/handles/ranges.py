@@ -125,7 +125,7 @@ def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
     if revision:
         raise Compacted(
             f"revision {revision} of {shown_name(ref.name)} is gone: the key space does not exist, since it"
-            " was deleted or is newer than the backup that was restored; read everything anew"
+            " was deleted or is newer than the backup that was restored; read everything again"
         )
 
 

@@ -34,8 +34,8 @@ PATIENCE_MS: Final = 1000
 
 
 class State(Enum):
-    PREPARING = "a PREPARE is under way"
-    COMMITTING = "the COMMIT is under way"
+    PREPARING = "a PREPARE is in progress"
+    COMMITTING = "the COMMIT is in progress"
     FINISHING = "all commands have ended, and FINISHes may be under way"
     DONE = "the attempt has ended"
 

@@ -358,7 +358,7 @@ class LoaderArguments:
         parser.add_argument("--target", required=True, help="address of the system")
         parser.add_argument("--workload", required=True, choices=sorted(workloads))
         parser.add_argument(
-            "--callers", type=int, default=None, help="calls under way (default: depends on the workload)"
+            "--callers", type=int, default=None, help="calls in flight (default: depends on the workload)"
         )
         parser.add_argument("--clients", type=int, help="clients over which the callers are spread (1)")
         parser.add_argument("--groups", type=int, default=16, help="data groups of the system (16)")
@@ -374,7 +374,7 @@ class LoaderArguments:
             "--pids", type=_numbers, default=(), help="processes of the nodes, separated by commas"
         )
         parser.add_argument("--health", default="", help="their addresses for /readyz, separated by commas")
-        parser.add_argument("--prefix", default="", help="begins every name, on Quorate and etcd")
+        parser.add_argument("--prefix", default="", help="prefix of every name, on Quorate and etcd")
         parser.add_argument("--distribution", choices=DISTRIBUTIONS, default=DEFAULTS.distribution)
         parser.add_argument("--read-share", type=float, default=DEFAULTS.read_share, help="in mixed (0.9)")
         parser.add_argument("--incompressible", action="store_true", help="write random bytes")

@@ -101,14 +101,14 @@ def parser() -> Program:
         return one
 
     one = command("faults", "run the workloads under faults, and check their histories", run_faults)
-    option(one, "--minutes", "start no episode later, once each fault had one", type=minutes, default=10)
+    option(one, "--minutes", "how long to start episodes; each fault gets one", type=minutes, default=10)
     option(one, "--seconds", "of faults in an episode", type=number, default=30)
     option(one, "--seed", "decides faults and calls, but not their timing", type=int, default=1)
     option(one, "--faults", f"of {', '.join(THEMES)} (all)", metavar="NAME,…", type=listed(THEMES, "fault"))
     one.add_argument("--workloads", type=workloads, default=RUNNABLE, metavar="NAME,…", help="(all)")
 
     one = command("bound", "compare the journal's size with its bound, also during pg_dump", run_bound)
-    option(one, "--minutes", "start no dump later, once each kind had one", type=minutes, default=10)
+    option(one, "--minutes", "how long to start dumps; each kind gets one", type=minutes, default=10)
     option(
         one,
         "--dumps",

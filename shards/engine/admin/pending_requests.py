@@ -150,7 +150,7 @@ class UnderWay:
         is_check, checks = operation in CHECK_OPERATIONS, len(self._checks)
         is_full = checks >= CHECKS_UNDER_WAY_MAX if is_check else len(self._waiting) - checks >= UNDER_WAY_MAX
         if is_full:
-            raise Refusal("too many administrative requests are under way", Code.OVERLOADED)
+            raise Refusal("too many administrative requests are in progress", Code.OVERLOADED)
         self._next += 1
         if is_check:
             self._checks.add(self._next)

@@ -62,7 +62,7 @@ def about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]
         Reason(
             "warning",
             "No group stays to own the slots, so the removals cannot end.",
-            "`quorate group add` creates groups that replace all present ones.",
+            "`quorate group add` creates groups that replace all current ones.",
             "groups",
             delays=True,
         )

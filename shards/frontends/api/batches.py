@@ -168,14 +168,14 @@ class Batch:
                 self._give_up(call)
             return
         if call is not None:
-            raise ValueError(f"a call with the id {id} is still under way; give each call its own")
+            raise ValueError(f"a call with the id {id} is still in progress; give each call its own")
         if self._is_leaving:
             self._answer(id, b"", _REPEAT)
             return
         try:
             invoker = single(path)
             if self._bytes >= invoker.room(BYTES_MAX):
-                raise Overloaded(f"{len(self._calls)} calls are under way on this stream; wait for some")
+                raise Overloaded(f"{len(self._calls)} calls are in progress on this stream; wait for some")
         except (ValueError, Overloaded) as error:
             self._answer(id, b"", described(error))
             return

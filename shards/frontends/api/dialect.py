@@ -22,7 +22,7 @@ def _is_read(path: bytes) -> bool:
 API: Final = Dialect(
     "gRPC",
     stopped="the service is stopping",
-    overloaded="this connection has too many requests under way",
+    overloaded="this connection has too many requests in progress",
     urgent=(OPEN,),
     batch=BATCH,
     is_read=_is_read,

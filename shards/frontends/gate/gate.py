@@ -34,7 +34,7 @@ START_S: Final = 2.0
 from getting a connection that would be closed as soon as a peer with access control connects."""
 MISSING_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
-    Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the present users"
+    Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the current users"
 )
 LOCAL_CALLER: Final = Caller("", is_trusted=True)
 """The identity of the node's own in-process clients. Without TLS other nodes cannot recognize it, so under

@@ -418,7 +418,7 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family(
         "log_consumer_lag_entries",
-        "Entries of a log behind the saved position of a named consumer.",
+        "Entries of a log after the saved position of a named consumer.",
         _list_consumer_lags,
         ("namespace", "log", "together", "consumer"),
     ),

@@ -79,4 +79,4 @@ def apply_whole(applier: Applier, records: list[bytes]) -> None:
     for answer in applied.answers:
         if answer is not None and answer[0] != Code.OK:
             text = decode_answer(answer).result.decode(errors="replace")
-            raise StoreDamaged(f"group {applier.group} refuses to end what was under way: {text}")
+            raise StoreDamaged(f"group {applier.group} refuses to end an operation in progress: {text}")
