@@ -14,7 +14,8 @@ const (
 	awaitedMax = 64
 	serving    = 1 // The status of a healthy node in grpc.health.v1.
 
-	// A balancer may send a check to the silent node, and grants leave time for only a few rounds.
+	// The number of parallel health checks through a load balancer. It may send a check to the silent node,
+	// and the grants expire after only a few rounds of checks.
 	balancerChecks = 4
 )
 
@@ -27,7 +28,7 @@ type alarm struct {
 	better  *connection   // The node to move to. Read it only after the session has left the connection.
 }
 
-// awaitedPing has no answer yet, or only one that reports trouble.
+// awaitedPing is a ping that has no answer yet, or whose answer reports trouble.
 type awaitedPing struct {
 	sent   int64
 	waited time.Duration
@@ -44,12 +45,14 @@ func (a *alarm) answer(sent int64) {
 	a.awaited = slices.DeleteFunc(a.awaited, func(p awaitedPing) bool { return p.sent <= sent })
 }
 
-// firstAlarmTime grows with a long timeout, so that a program can put up with a node that is only busy.
+// firstAlarmTime returns how long a ping may initially wait for a healthy answer. The time grows with the
+// session timeout, so that a program can tolerate a node that is only busy.
 func (l *link) firstAlarmTime() time.Duration {
 	return max(time.Second, min(l.SessionTimeout/5, 2*time.Second), l.SessionTimeout/10)
 }
 
-// watchPings gives the connection up if its pings get no sound answer, but only for a node that serves.
+// watchPings abandons the connection if its pings get no healthy answer, but only once another node has
+// passed a health check.
 func (s *session) watchPings(c *connection) {
 	first, timeout := s.link.firstAlarmTime(), s.link.SessionTimeout
 	for delay := delayMin; c.ctx.Err() == nil; {
@@ -72,7 +75,7 @@ func (s *session) watchPings(c *connection) {
 		} else if waited, _ := s.age(c, 0); waited < s.alarmTime {
 			better.close()
 		} else {
-			if isYoung { // A false alarm fails the writes in flight, so it must not become a habit.
+			if isYoung { // A false alarm fails the writes in flight, so wait longer next time.
 				s.alarmTime = min(2*s.alarmTime, max(first, timeout/3))
 			}
 			c.alarm.better = better

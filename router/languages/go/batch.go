@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// stallMax is longer than a failover. Calls are held back only while others move.
+// stallMax is how long back-pressure holds calls back while no call in flight is answered. After that, the
+// client rejects them. It is longer than a failover.
 const stallMax = 5 * time.Second
 
 // errUnsent ends a call that was not sent because its session, or its grant, is over.
@@ -17,7 +18,7 @@ func outcomeUnknown(reason string) *Error {
 	return failure(ErrOutcomeUnknown, RetryAmbiguous, "the call was sent, but "+reason, nil)
 }
 
-// call is one attempt at a request. One without a request gives up the call with its id.
+// call is one attempt at a request. A call without a request is a cancellation of the call with the same id.
 type call struct {
 	id             int64
 	request        *request
@@ -29,7 +30,8 @@ type call struct {
 	done           chan struct{}
 }
 
-// countStall counts ticks rather than read the clock, so that a pause of the program is no stall.
+// countStall adds one tick to the time for which the calls in flight have gone unanswered. It counts ticks
+// rather than reading the clock, so that a pause of the program does not count as a stall.
 func (s *session) countStall(period time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,8 +42,8 @@ func (s *session) countStall(period time.Duration) {
 	}
 }
 
-// exchange sends a request, and waits for its response. If the method holds, a response obliges the caller
-// to call s.decoding.Done.
+// exchange sends a request, and waits for its response. If the method may return grants and the call
+// succeeds, the caller must call s.decoding.Done.
 func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte, *Error) {
 	c := &call{request: r, data: data, done: make(chan struct{})}
 	s.mu.Lock()
@@ -59,7 +61,8 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	s.enqueue(c)
 	s.mu.Unlock()
 	wake(s.sendNow)
-	if len(r.leases) > 0 && context.Cause(ctx) == ErrReleased { // As in task.Complete(task.Context()).
+	// The call has ended its own context, as in task.Complete(task.Context()), so it gets a new one.
+	if len(r.leases) > 0 && context.Cause(ctx) == ErrReleased {
 		limit := s.link.SessionTimeout
 		if deadline, ok := ctx.Deadline(); ok {
 			limit = time.Until(deadline)
@@ -85,7 +88,7 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	return c.response, c.err
 }
 
-// enqueue needs the mutex.
+// enqueue queues a call for sending. Calls on grants are urgent. The caller must hold s.mu.
 func (s *session) enqueue(c *call) {
 	if len(c.request.leases) > 0 {
 		s.urgent = append(s.urgent, c)
@@ -94,7 +97,8 @@ func (s *session) enqueue(c *call) {
 	}
 }
 
-// cancelled is the error of a call that was given up, with the outage that it may have waited for.
+// cancelled returns the error for a call whose context has ended. The message names the current outage, if
+// any.
 func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
 	err := cancelled(ctx, retry)
 	s.mu.Lock()
@@ -105,7 +109,8 @@ func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
 	return err
 }
 
-// giveUp reports whether the call has its outcome already.
+// giveUp tries to withdraw a call, and reports whether the call has already finished. A call that ends a
+// grant is never withdrawn.
 func (s *session) giveUp(c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,11 +126,12 @@ func (s *session) giveUp(c *call) bool {
 	return s.calls[c.id] == nil
 }
 
-// abandon ends a call that was given up, and that no node will answer. It needs the mutex.
+// abandon ends a call that was given up, and that no node will answer. The caller must hold s.mu.
 func (s *session) abandon(c *call) {
 	switch m := c.request.method; {
 	case c.weight == 0 && !c.isRepeated, m.reads, m.repeats && c.request.limit == nil:
-		s.finish(c, &Error{Kind: ErrCancelled, Retry: RetrySafe}) // A takeover releases what it has acquired.
+		// A takeover releases any grant that the call has acquired.
+		s.finish(c, &Error{Kind: ErrCancelled, Retry: RetrySafe})
 	case m.takes:
 		s.finish(c, outcomeUnknown("the connection was lost"))
 	default:
@@ -133,7 +139,7 @@ func (s *session) abandon(c *call) {
 	}
 }
 
-// recall makes a call count as not sent. The next connection sends it again. It needs the mutex.
+// recall marks a call as not sent, so that the next connection sends it again. The caller must hold s.mu.
 func (s *session) recall(c *call) {
 	*s.scale(c) -= c.weight
 	if c.weight = 0; c.isGivenUp {
@@ -141,7 +147,8 @@ func (s *session) recall(c *call) {
 	}
 }
 
-// scale returns the sum that a call counts in. One that waits must not hold back the call that would wake it.
+// scale returns the back-pressure counter that a call's weight is added to. Calls that wait for another call
+// have their own counter, so that they cannot hold back the call that would wake them.
 func (s *session) scale(c *call) *int {
 	if r := c.request; (r.method.takes || r.method.waits) && len(r.steps)+len(r.leases) == 0 {
 		return &s.taking
@@ -149,7 +156,8 @@ func (s *session) scale(c *call) *int {
 	return &s.weight
 }
 
-// finish needs the mutex.
+// finish ends a call with the error, which may be nil, and wakes its caller. The caller of finish must hold
+// s.mu.
 func (s *session) finish(c *call, err *Error) {
 	delete(s.calls, c.id)
 	*s.scale(c) -= c.weight
@@ -166,10 +174,10 @@ func (s *session) sendCalls(via *connection) {
 			return
 		}
 		if via.isLeaving.Load() {
-			_ = via.batch.CloseSend() // If that fails, the receiver learns why.
+			_ = via.batch.CloseSend() // The receiving goroutine reports any error.
 			return
 		}
-		runtime.Gosched() // Callers that are ready to run get into the same message.
+		runtime.Gosched() // Yield, so that runnable callers can add their calls to this message.
 		w := writer{data: make([]byte, 0, room)}
 		s.mu.Lock()
 		if via.isUsable() {
@@ -178,7 +186,7 @@ func (s *session) sendCalls(via *connection) {
 		}
 		s.mu.Unlock()
 		if room = min(len(w.data), 16<<10); room > 0 && via.batch.SendMsg(w.data) != nil {
-			return // The receiver learns why.
+			return // The receiving goroutine reports the error.
 		}
 	}
 }
@@ -239,7 +247,7 @@ func (s *session) receiveResults(via *connection) error {
 	return f.err
 }
 
-// complete ends a call with its result. It needs the mutex.
+// complete ends a call with its result. The caller must hold s.mu.
 func (s *session) complete(c *call, r result) {
 	if s.scale(c) == &s.weight && (r.err == nil || r.err.Kind != ErrCancelled) {
 		s.stalled = 0

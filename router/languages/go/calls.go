@@ -11,40 +11,41 @@ import (
 )
 
 const (
-	firstField  = 1 // The target of a request, the session of a target, and the result of a response.
+	firstField  = 1 // Field 1 is a request's target, a target's session and a response's result.
 	partBytes   = 1 << 20
 	partMembers = 10_000
-	noteRunes   = 1000 // More than the cluster keeps of an error's text.
+	noteRunes   = 1000 // The length limit of a note. The cluster keeps even less of an error's text.
 )
 
 // Option is an optional argument. Each call lists those it takes, and fails with [ErrInvalidArgument] for
 // any other. The zero Option does nothing.
 //
-// Give a key or value the handle's own type, since nothing checks that: WithStart(5) is before all texts,
-// WithKey("ab") matches no [Bytes], and WithValue(1) no float64.
+// A key or value in an option must have the handle's key or value type, and nothing checks this. WithStart(5)
+// sorts before all strings, WithKey("ab") matches no [Bytes], and WithValue(1) matches no float64.
 type Option struct {
 	name  string
 	value any
 }
 
-// parameter is the field that an option goes into.
+// parameter maps an option to its field in the request.
 type parameter struct {
 	option string
 	number int
 	kind   string
 }
 
+// method describes an RPC of the service. The generated code has one for each call.
 type method struct {
 	path                      string
 	reads, takes, pulls, ends bool
-	waits                     bool // For another call, although it takes nothing.
+	waits                     bool // It waits for another call, although it takes nothing.
 	probes                    bool // It fails rather than wait for a session that cannot be opened.
-	lists, byBytes            bool // The latter: its primitive tells values apart by their bytes.
-	holds                     bool // Its response may have grants.
-	repeats                   bool // It may be sent again after a takeover, although it is no read.
-	releases                  bool // It ends a grant, and says nothing about how its work went.
-	receives                  bool // It takes a membership's message.
-	splits, position          int  // The fields of a list that may be divided, and of a watch's position.
+	lists, byBytes            bool // byBytes: its primitive compares values by their bytes.
+	holds                     bool // Its response may contain grants.
+	repeats                   bool // It may be sent again after a takeover, although it is not a read.
+	releases                  bool // It releases a grant without reporting success or failure.
+	receives                  bool // It receives a message for a member of a group.
+	splits, position          int  // Field numbers: a list that may be split, and a watch's position.
 	options                   []parameter
 	compares                  *comparison           // Nil unless it looks for a value.
 	cursor                    func(*request) cursor // Nil unless it is a listing that can continue after a break.
@@ -86,7 +87,7 @@ func putOption(w *writer, n int, kind string, value any) bool {
 		putKey(w, n, value)
 	case kind == "value":
 		putValue(w, n, value)
-	case kind == "note": // A text that only informs people must not make its call fail.
+	case kind == "note": // A note is only for display, so it is repaired rather than rejected.
 		putStr(w, n, strings.ToValidUTF8(fmt.Sprintf("%.*s", noteRunes, value), "?"))
 	case kind == "int" && it.CanInt():
 		putInt(w, n, it.Int())
@@ -110,7 +111,7 @@ func putAs[T any](w *writer, n int, value any, put func(*writer, int, T)) bool {
 	return ok
 }
 
-// handle says which object calls are for.
+// handle identifies the primitive or grant that calls are sent to.
 type handle struct {
 	link    *link
 	lease   *Lease
@@ -119,6 +120,7 @@ type handle struct {
 	refused error
 }
 
+// open returns the handle of a primitive. If an option is invalid, the handle's calls return that error.
 func (h handle) open(name string, target []parameter, options []Option, arguments ...Option) handle {
 	var w writer
 	given := slices.Concat(h.given, options, arguments)
@@ -129,14 +131,15 @@ func (h handle) open(name string, target []parameter, options []Option, argument
 type request struct {
 	writer
 	link   *link
-	lease  *Lease // The grant whose method it is, if any.
+	lease  *Lease // The grant on which the method was called, if any.
 	method *method
 	limit  *time.Duration // A task's new timeout.
 	steps  []*request
 	needs  requirement
 }
 
-// Step is a call for [Client.Transact], and then has its result. It is not for concurrent use.
+// Step is a call to pass to [Client.Transact]. After the transaction, it holds the call's result. It is not
+// for concurrent use.
 type Step[T any] struct {
 	request
 	outcome reader
@@ -185,7 +188,7 @@ func (s *Step[T]) reset(err error) *request {
 	return &s.request
 }
 
-// decode adds a response to the result.
+// decode decodes a response, and merges it into the step's result.
 func (s *Step[T]) decode(from *session, response []byte) {
 	s.outcome.session = from
 	for f := s.outcome.read(response); f.next(); {
@@ -196,16 +199,19 @@ func (s *Step[T]) decode(from *session, response []byte) {
 	}
 }
 
+// do makes a call that has no result.
 func (s *Step[T]) do(ctx context.Context) error {
 	_, err := s.run(ctx)
 	return err
 }
 
+// find makes a call whose result may be missing, and reports whether there is a result.
 func (s *Step[T]) find(ctx context.Context) (T, bool, error) {
 	result, err := s.run(ctx)
 	return result, s.found, err
 }
 
+// run makes the call outside a transaction, and returns its result.
 func (s *Step[T]) run(ctx context.Context) (T, error) {
 	s.reset(nil)
 	err := s.err
@@ -237,7 +243,7 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 		if err == nil && failed == nil {
 			s.decode(from, response)
 		} else if _, isBool := any(&s.result).(*bool); isBool && err == errUnsent {
-			break // The answer about a grant that is gone is false.
+			break // A call that returns a bool returns false if its grant has ended.
 		} else if failed == nil {
 			e := *err
 			if p.before > 0 && !s.method.reads {
@@ -260,13 +266,14 @@ func tooLarge(data []byte) error {
 	return failure(ErrTooLarge, RetryNever, fmt.Sprintf("a request of %d bytes exceeds 2 MiB", len(data)), nil)
 }
 
-// send waits for a session, and for another if the request was not sent or only reads.
+// send waits for a session, sends the request and returns the response. If that session ends, send retries on
+// the next one, provided that the request names no grant and either was not sent or only reads.
 func (r *request) send(ctx context.Context, data []byte) (s *session, response []byte, err *Error) {
 	for {
 		if ctx.Err() != nil && !r.method.ends {
 			return nil, nil, cancelled(ctx, RetrySafe)
 		}
-		for _, l := range r.leases { // Their ids are those of one session.
+		for _, l := range r.leases { // A grant's id is valid only in its own session.
 			if l.link != r.link {
 				return nil, nil, invalid("the grant belongs to another client")
 			}
@@ -290,10 +297,10 @@ func (r *request) send(ctx context.Context, data []byte) (s *session, response [
 // part is a request with some members of a long list.
 type part struct {
 	data   []byte
-	before int // The members of earlier parts.
+	before int // The number of members in earlier parts.
 }
 
-// sift returns the encoded fields of a message for which test holds, and the message without them.
+// sift splits a message into the encoded fields whose number passes the test, and the remaining message.
 func sift(message []byte, test func(number int) bool) (chosen [][]byte, others []byte) {
 	for f := new(reader).read(message); f.next(); message = f.rest {
 		if whole := message[:len(message)-len(f.rest)]; test(f.number) {
@@ -318,9 +325,9 @@ func (r *request) split() []part {
 	return parts
 }
 
-// Transact makes up to 64 calls at one moment, all of them or none. Each step then has its result. All
-// primitives come from the same [Client.Together], or all steps use one primitive without partitions. No step
-// may wait for other clients. Each sees what the earlier ones changed. For other primitives, use
+// Transact makes up to 64 calls atomically: all of them take effect, or none. Each step then has its result.
+// All primitives come from the same [Client.Together], or all steps use one primitive without partitions. No
+// step may wait for other clients. Each step sees what the earlier ones changed. For other primitives, use
 // [Client.TransactAcrossGroups].
 //
 // It fails with [ErrNotApplied] if a step fails, or if its condition does not hold.

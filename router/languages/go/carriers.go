@@ -19,14 +19,14 @@ const (
 // carrier is a connection on which a session opens its listings and watches.
 type carrier struct {
 	conn  *grpc.ClientConn
-	users int // Its streams, plus one while it is the current carrier. It is closed at 0.
+	users int // Its open streams, plus one while it is the current carrier. The connection closes at 0.
 }
 
 // carriers chooses the connection for each listing and watch of a session.
 //
-// A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
-// connection, with the current TLS files. Another address is the last resort, because the session must
-// move, or end, if that address leads to another node.
+// A load balancer may keep serving the pings on a connection that accepts no new streams. New streams then
+// get a new connection, with the current TLS files. Another address is the last resort, because the session
+// must move, or end, if that address leads to another node.
 type carriers struct {
 	route *route
 
@@ -34,7 +34,7 @@ type carriers struct {
 	current  *carrier // Nil once the session has left the node.
 	endpoint endpoint
 	dialedAt time.Time
-	fault    error // Why the current carrier opens no stream; nil if it does.
+	fault    error // Why the current carrier cannot open streams; nil if it can.
 	failures int
 }
 
@@ -46,7 +46,7 @@ func (c *carriers) acquire(ctx context.Context) *carrier {
 	if c.current == nil {
 		return nil
 	}
-	// If it is idle, gRPC would reconnect by itself, but with the old certificate.
+	// gRPC would reconnect an idle connection by itself, but with the old certificate.
 	isStale := c.fault != nil || c.current.conn.GetState() == connectivity.Idle
 	if isStale && c.route.isDirect && time.Since(c.dialedAt) >= redialTime {
 		c.redial()
@@ -73,7 +73,9 @@ func (c *carriers) redial() {
 	checks := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: period, Timeout: period})
 	conn, err := c.route.connect(c.endpoint, checks)
 	c.dialedAt, c.fault = time.Now(), err
-	if err == nil { // Otherwise the files may be half renewed, and the old certificate may still work.
+	// After an error, keep the old carrier: the TLS files may be only partly renewed, and the old certificate
+	// may still work.
+	if err == nil {
 		c.current.release()
 		c.current = &carrier{conn: conn, users: 1}
 	}
@@ -91,7 +93,8 @@ func (c *carriers) report(used *carrier, fault error) {
 	}
 }
 
-// close releases the current carrier, and that of the pings. Each stays open until its last stream ends.
+// close releases the current carrier, and the carrier of the pings. Each stays open until its last stream
+// ends.
 func (c *carriers) close(pings *carrier) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,7 +103,7 @@ func (c *carriers) close(pings *carrier) {
 	c.current = nil
 }
 
-// release needs the mutex of the carriers.
+// release removes one user, and closes the connection after the last one. The caller must hold carriers.mu.
 func (c *carrier) release() {
 	if c.users--; c.users == 0 {
 		c.conn.Close()

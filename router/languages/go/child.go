@@ -17,7 +17,8 @@ import (
 	"time"
 )
 
-// child is a proxy that the client has started. It ends when its input is closed, so also with the program.
+// child is a proxy that the client has started. It exits when its stdin closes, which also happens when the
+// program exits.
 type child struct {
 	*exec.Cmd
 	input io.Closer
@@ -28,10 +29,11 @@ type child struct {
 	isKilled bool
 }
 
-// Write passes on what the child logs, and keeps the end of it.
+// Write copies the child's log output to stderr, and keeps its tail for error messages.
 func (c *child) Write(text []byte) (int, error) {
 	c.said = append(c.said[max(0, len(c.said)-2048):], text...)
-	// All must go on if nobody reads this. With os.Stderr, SIGPIPE would then end the program.
+	// Write to the descriptor directly: with os.Stderr, SIGPIPE would end the program if stderr has no
+	// reader.
 	_, _ = syscall.Write(syscall.Stderr, text)
 	return len(text), nil
 }
@@ -42,7 +44,8 @@ func (r *route) startChild(ctx context.Context) error {
 	c.Stderr, c.WaitDelay = c, time.Second
 	c.Env = append(os.Environ(), "QUORATE_URL="+r.url, "QUORATE_PROXY_SECRET="+r.bearer)
 	c.Env = slices.DeleteFunc(c.Env, func(it string) bool { return strings.HasPrefix(it, "QUORATE_PROXY_SECRET_") })
-	if query := maps.Clone(r.query); query.Has("token_file") { // The proxy takes it only as a variable.
+	// The proxy accepts token_file only as an environment variable.
+	if query := maps.Clone(r.query); query.Has("token_file") {
 		query.Del("token_file")
 		base, _, _ := strings.Cut(r.url, "?")
 		rest := strings.TrimSuffix("?"+strings.ReplaceAll(query.Encode(), "+", "%20"), "?")
@@ -97,8 +100,8 @@ func (c *child) stop() {
 func (c *child) kill() {
 	if c != nil && !c.isKilled {
 		c.isKilled = true
-		c.input.Close()  // For a proxy that a script has started, which outlasts that script.
-		c.Process.Kill() // It fails if the child has ended.
+		c.input.Close()  // If the child is a wrapper script, this stops the proxy that outlives it.
+		c.Process.Kill() // This fails harmlessly if the child has exited.
 		pause(c.life, closeTime)
 	}
 }

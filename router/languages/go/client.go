@@ -7,17 +7,17 @@
 //
 // A call waits until it succeeds or its context ends. A result that may be missing comes with a bool. A write
 // is never sent twice: [RetryOf] says whether one that failed may have taken effect. A call that takes or
-// acquires loses nothing if its context ends: it is withdrawn, or returns its result after all. Whatever a
-// program holds has a [Lease]. A call that would end a grant makes it invalid, even if the service rejects
-// that call's arguments.
+// acquires loses nothing if its context ends: it is withdrawn, or returns its result if it is too late to
+// withdraw it. Every grant, such as a held lock or a task, has a [Lease]. A call that would end a grant makes
+// it invalid, even if the service rejects that call's arguments.
 //
 // # When a node fails
 //
 // A client that connects directly moves its session to another node if its node stops, crashes, freezes or is
-// cut off. It keeps its grants, and calls that read or wait for a grant continue. A node that stops in order
-// fails no call. After any other failure, a write that was in flight fails with [ErrOutcomeUnknown].
+// cut off. It keeps its grants, and calls that read or wait for a grant continue. No call fails when a node
+// shuts down gracefully. After any other failure, a write that was in flight fails with [ErrOutcomeUnknown].
 //
-// A move needs feature level 16, and must succeed before the grants run out. Otherwise they are lost, and the
+// A move needs feature level 16, and must succeed before the grants expire. Otherwise they are lost, and the
 // client opens a new session.
 //
 // # Comparing values
@@ -30,13 +30,15 @@
 //
 // # Listings and watches
 //
-// Both are iterators. An error is their last item, except that they go on after an item that does not fit
-// its type ([ErrUnreadable]). A listing begins with its loop. A watch has begun when Watch returns, and lasts
-// until its loop or its context ends. It outlasts the loss of a session without a gap, or else fails. So do
-// [Log.Tail] and [Log.Consume]. [Election.Observe] continues with the current leadership.
+// Listings and watches are iterators. An error is their last item, except that they continue after an item
+// that does not fit its type ([ErrUnreadable]). A listing begins when its loop does. A watch has begun when
+// Watch returns, and lasts until its loop or its context ends. If the session is lost, a watch either
+// continues without a gap or fails. So do [Log.Tail] and [Log.Consume]. [Election.Observe] continues with the
+// current leadership.
 //
-// For [Log.Consume], an entry is done when the body of the loop returns, or when the next of [iter.Pull2] is
-// called again. To hand entries to other goroutines, use [Log.Tail] from [Log.Saved], and call [Log.Save].
+// For [Log.Consume], an entry is done when the body of the loop returns, or when the next function of
+// [iter.Pull2] is called again. To hand entries to other goroutines, use [Log.Tail] from [Log.Saved], and
+// call [Log.Save].
 package quorate
 
 import (
@@ -54,19 +56,22 @@ type Config struct {
 	SessionTimeout time.Duration
 	// Replaces the namespace of the URL.
 	Namespace string
-	// What operators see. Default: the host's name and the process id.
+	// The client's name, as operators see it. Default: the host's name and the process id.
 	Name string
-	// The command quorate, for a proxy that the client starts. Default: QUORATE_PROGRAM, else found in PATH.
+	// The quorate executable, for a proxy that the client starts. Default: QUORATE_PROGRAM, or else a search
+	// in PATH.
 	Program string
-	// The address and the secret of a proxy that runs already. Default: QUORATE_PROXY, and
+	// The address and the secret of a proxy that is already running. Default: QUORATE_PROXY, and
 	// QUORATE_PROXY_SECRET or the file that QUORATE_PROXY_SECRET_FILE names.
 	Proxy, ProxySecret string
-	// Identifies the user, except to a proxy that runs already. Default: the URL's token_file, QUORATE_TOKEN,
-	// or the file that QUORATE_TOKEN_FILE names. The client changes to a new token in a file within a second.
+	// Identifies the user, unless the client uses a proxy that is already running. Default: the URL's
+	// token_file, QUORATE_TOKEN, or the file that QUORATE_TOKEN_FILE names. If the token in the file changes,
+	// the client switches to it within a second.
 	Token string
 	// Permits sending the token to another host without TLS.
 	PlaintextToken bool
-	// For quorates+grpc. Default: the URL's ca, cert and key, or QUORATE_TLS_CA, _CERT and _KEY.
+	// The TLS settings for a quorates+grpc URL. Default: the URL's ca, cert and key, or QUORATE_TLS_CA, _CERT
+	// and _KEY.
 	TLS *tls.Config
 	// Writes UUIDs, decimals, durations and sets in Go's own forms: bytes, nanoseconds and maps. Set it while
 	// programs with a client of release 0.1.0 read these values, since they know no other forms.
@@ -79,12 +84,14 @@ type State string
 // The states of a client.
 const (
 	Connected State = "connected"
-	Suspended State = "suspended" // The cluster does not answer, or the session moves. Grants last as promised.
-	Lost      State = "lost"      // Grants are lost. The client goes on as soon as it can.
+	// The cluster is silent, or the session is moving. Grants last until they expire.
+	Suspended State = "suspended"
+	Lost      State = "lost" // Grants are lost. The client opens a new session as soon as it can.
 	Closed    State = "closed"
 )
 
-// Client has one session at a time, and opens another when that is lost.
+// Client is a client of one cluster. It has one session at a time, and opens a new one when the session is
+// lost.
 type Client struct{ handle }
 
 var errClosed = failure(ErrClientClosed, RetrySafe, "the client was closed", nil)
@@ -92,8 +99,8 @@ var errClosed = failure(ErrClientClosed, RetrySafe, "the client was closed", nil
 // Connect is [Config.Connect] with the default settings.
 func Connect(ctx context.Context, url string) (*Client, error) { return Config{}.Connect(ctx, url) }
 
-// Connect opens a session, or fails if no proxy or node answers. The context limits only that. A proxy
-// answers even while its cluster is away: see [Client.Reach].
+// Connect opens a session, or fails if no proxy or node answers. The context limits only the opening. A proxy
+// answers even while its cluster is unreachable: see [Client.Reach].
 //
 // An empty URL stands for QUORATE_URL. quorate://host:port,host:port/namespace and quorates://… use a proxy:
 // the one that is configured, or else a child process. quorate+grpc://… and quorates+grpc://… go to the ports
@@ -119,8 +126,8 @@ func (c Config) Connect(ctx context.Context, url string) (*Client, error) {
 }
 
 // Close ends all grants, releases them, and stops a proxy that the client has started. It waits a few seconds
-// at most; what it could not release expires. A lock with a delay stays closed for that long. It
-// always returns nil.
+// at most; grants that it could not release expire. A lock with a delay cannot be acquired until that delay
+// has passed. Close always returns nil.
 func (h *Client) Close() error {
 	h.link.close()
 	<-h.link.closed

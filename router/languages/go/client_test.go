@@ -27,7 +27,8 @@ func connect(t *testing.T, config Config) (context.Context, *Client) {
 	c := must(config.Connect(t.Context(), ""))
 	t.Cleanup(func() {
 		c.Close()
-		for ; !t.Failed(); time.Sleep(delayMin) { // A goroutine that is left shows when the test times out.
+		// If a goroutine leaks, the test times out and prints its stack.
+		for ; !t.Failed(); time.Sleep(delayMin) {
 			var stacks strings.Builder
 			pprof.Lookup("goroutine").WriteTo(&stacks, 1)
 			if !regexp.MustCompile(`grpc|quorate\.\(`).MatchString(stacks.String()) {
@@ -101,7 +102,7 @@ func TestWaitingTakesHoldBackNoOtherCall(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	s, queue := c.link.latest.Load().session, QueueOf[int](c, "crowded")
 	s.mu.Lock()
-	s.taking, s.weight = takingMax, weightMax // There is room for one more of each.
+	s.taking, s.weight = takingMax, weightMax // Each limit has room for one more call.
 	s.mu.Unlock()
 	outcomes := make(chan error)
 	for range 2 {
@@ -252,8 +253,8 @@ func TestOnlyAPositionThatTheProgramGaveIsBad(t *testing.T) {
 	}
 }
 
-// The service is a child, or else one of the nodes in TEST_NODES, which has their process ids by address.
-// Grants end with a child, but move away from a node.
+// The service is a child proxy, or else one of the nodes in TEST_NODES, which maps their addresses to process
+// ids. Grants are lost when a child proxy fails, but move to another node when a node fails.
 func TestAFailedServiceEndsWritesButNoReadOrWatch(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGCONT, syscall.SIGKILL} {
 		t.Run(signal.String(), func(t *testing.T) {
@@ -273,7 +274,7 @@ func TestAFailedServiceEndsWritesButNoReadOrWatch(t *testing.T) {
 				t.Fatal("the service's process is unknown")
 			}
 			value, lock := ValueOf[int](c, signal.String()), c.Lock("lock-"+signal.String())
-			must(value.Set(ctx, 0)) // What does not exist has no position.
+			must(value.Set(ctx, 0)) // A primitive that does not exist yet has no position.
 			filled := MapOf[string, int](c, "map-"+signal.String())
 			must(filled.Put(ctx, "a", 1))
 			latch := c.Latch("latch-" + signal.String())

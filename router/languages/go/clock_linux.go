@@ -2,7 +2,8 @@ package quorate
 
 import "golang.org/x/sys/unix"
 
-// clock is in microseconds. Unlike Go's own, it goes on while the host is suspended.
+// clock returns a monotonic time in microseconds. Unlike Go's own monotonic clock, it keeps running while the
+// host is suspended.
 func clock() int64 {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {

@@ -5,9 +5,9 @@ import "context"
 // Change computes a new value from the old one, which is zero if none was found.
 type Change[V any] = func(old V, found bool) (V, error)
 
-// Compute sets the entry to what change returns, and returns that. If another client changes the entry
-// meanwhile, change is called again; the entry is set once. If change fails, nothing changes.
-// The options are those of [Map.Replace].
+// Compute sets the entry to the value that change returns, and returns that value. If another client changes
+// the entry meanwhile, change is called again; the entry is set once. If change fails, nothing changes. The
+// options are those of [Map.Replace].
 func (h Map[K, V]) Compute(ctx context.Context, key K, change Change[V], options ...Option) (V, error) {
 	return computeEntry(ctx, h, key, change, options)
 }

@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	probes    = 8               // A balancer that picks one of two nodes at random passes them once in 256 times.
-	leaveTime = 3 * time.Second // For so long, a node that stops finishes calls and listings.
-	tokenTime = time.Second     // Between two reads of the token's file.
+	// The number of test calls. A load balancer that picks one of two nodes at random passes all of them only
+	// once in 256 times.
+	probes    = 8
+	leaveTime = 3 * time.Second // How long a node that shuts down gets to finish its calls and listings.
+	tokenTime = time.Second     // The interval between two reads of the token file.
 
 	authorization = "authorization"
 )
@@ -32,11 +34,11 @@ type connection struct {
 	ctx          context.Context // Ends when the connection is given up.
 	cancel       context.CancelCauseFunc
 	isLeaving    atomic.Bool // The node stops or the session must move, so no more calls are sent.
-	wantsToLeave atomic.Bool // The pings ask the node to say when a move fails no call.
+	wantsToLeave atomic.Bool // Pings ask the node to signal when the session can move without failing a call.
 	alarm        alarm
 
 	carriers carriers
-	feeds    context.Context // Of listings and watches, which may outlast ctx.
+	feeds    context.Context // The context of listings and watches, which may outlast ctx.
 	endFeeds context.CancelFunc
 }
 
@@ -60,7 +62,8 @@ func (l *link) dial(to endpoint) (*connection, error) {
 	return c, nil
 }
 
-// openStream begins a gRPC call with the message that first returns once there is a connection.
+// openStream opens a gRPC stream and sends its first message. It calls the function that writes this message
+// only once it is connected.
 func openStream(
 	ctx context.Context, conn *grpc.ClientConn, path string, first func(*writer),
 ) (grpc.ClientStream, error) {
@@ -70,7 +73,7 @@ func openStream(
 		first(&w)
 		err = stream.SendMsg(w.data)
 	}
-	if err != nil && err != io.EOF { // After io.EOF, receiving tells the reason.
+	if err != nil && err != io.EOF { // After io.EOF, the next receive reports the reason.
 		return nil, transportError(err)
 	}
 	return stream, nil
@@ -122,7 +125,8 @@ func (c *connection) probe() (err error) {
 		if _, err = receive(call); isUnknownSession(err) {
 			e := invalid("a balancer at %s spreads the calls of a session over several nodes. Let it hash "+
 				"the header %s or balance connections, or list the nodes in the URL", c.endpoint, affinity)
-			if c.link.latest.Load() != nil { // It has worked before: its hash moves while nodes return.
+			// The balancer has worked before, so its hashing is only shifting while nodes come back.
+			if c.link.latest.Load() != nil {
 				e.Kind, e.Retry = ErrUnavailable, RetrySafe
 			}
 			return e
@@ -136,7 +140,8 @@ func (c *connection) probe() (err error) {
 // isUsable reports whether the connection takes new calls.
 func (c *connection) isUsable() bool { return c != nil && c.ctx.Err() == nil && !c.isLeaving.Load() }
 
-// fail gives the connection up, unless its node is leaving: the last results may still be on their way.
+// fail abandons the connection, unless its node is leaving: the last results may still be in transit. While
+// the client closes, only io.EOF ends the connection.
 func (c *connection) fail(cause error) {
 	if closes := c.link.ctx.Err() != nil; closes && cause == io.EOF || !closes && !c.isLeaving.Load() {
 		c.cancel(cause)
@@ -145,8 +150,8 @@ func (c *connection) fail(cause error) {
 
 var errLeft = errors.New("the node has stopped")
 
-// leave stops sending calls to a node, because it stops or the session must move. The node ends the batch
-// after its last result.
+// leave stops sending calls to a node, because the node is shutting down or the session must move. The node
+// ends the batch stream after its last result.
 func (s *session) leave(c *connection) {
 	if !c.isLeaving.Swap(true) {
 		time.AfterFunc(min(leaveTime, s.link.SessionTimeout/3), func() { c.cancel(errLeft) })
@@ -164,15 +169,15 @@ func (s *session) askToLeave(c *connection) bool {
 	return s.isMovable
 }
 
-// reroute gives up a connection whose new streams do not find the session. Its batch may still work, so a
-// session that can move first waits for the results of its calls.
+// reroute abandons a connection whose new streams reach a node that does not know the session. The batch
+// stream may still work, so a movable session first waits for the results of its calls.
 func (s *session) reroute(c *connection, cause error) {
 	if !s.askToLeave(c) {
 		c.fail(cause)
 	}
 }
 
-// watchToken moves the session in order once the token's file has another token.
+// watchToken moves the session gracefully to a new connection once the token in the token file changes.
 func (s *session) watchToken(c *connection) {
 	shown, _ := metadata.FromOutgoingContext(c.ctx)
 	for s.link.bearer == "" && s.link.bearerFile != "" && c.isUsable() {
@@ -184,11 +189,11 @@ func (s *session) watchToken(c *connection) {
 	}
 }
 
-// close ends the pings and calls. A node that stops in order may finish its listings.
+// close ends the pings and calls. A node that shuts down gracefully may finish its listings.
 func (c *connection) close() {
 	c.cancel(nil)
 	if c.isLeaving.Load() {
-		time.AfterFunc(2*leaveTime, c.endFeeds) // In case it freezes before it has ended them.
+		time.AfterFunc(2*leaveTime, c.endFeeds) // In case the node freezes before it has ended the listings.
 	} else {
 		c.endFeeds()
 		c.first.conn.Close()

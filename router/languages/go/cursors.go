@@ -41,7 +41,7 @@ func (c *stateCursor) advance(_ context.Context, response []byte, err error) (bo
 }
 
 const (
-	entryIndex = 1 // The field of a log entry's index.
+	entryIndex = 1 // The field number of a log entry's index.
 
 	// A position begins with its format, the cluster's id and the primitive's id.
 	clusterEnd, primitiveEnd = 1 + 16, 1 + 16 + 10
@@ -52,11 +52,11 @@ type logCursor struct {
 	request    *request
 	log        Log[Raw]
 	isConsumer bool
-	identity   []byte // The start of the log's positions; nil until the log exists.
+	identity   []byte // The prefix that all positions of this log share; nil until the log exists.
 	next       int64  // The index that the program gets next, if hasNext.
 	hasNext    bool
 	isResumed  bool // The stream must begin at next, or before.
-	isFresh    bool // The stream has had no entry yet.
+	isFresh    bool // The current stream has not delivered an entry yet.
 }
 
 func newLogCursor(r *request) cursor {
@@ -90,12 +90,14 @@ func (c *logCursor) resume(ctx context.Context) ([]byte, error) {
 
 func (c *logCursor) advance(ctx context.Context, response []byte, err error) (bool, error) {
 	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrEntriesMissed && c.isResumed && e.Index <= c.next {
-		// The saved position was behind. The service has moved it past the removed entries.
+		// The consumer's saved position pointed at entries that were delivered and then removed. The service
+		// has moved it past them, so a new stream can continue.
 		return false, failure(ErrUnavailable, RetrySafe, "entries that were delivered are removed", nil)
 	} else if err != nil {
 		return false, err
 	}
-	if c.isFresh && (c.isResumed || c.identity == nil) { // The stream may have found another log than resume.
+	// The log may have been replaced since resume checked it.
+	if c.isFresh && (c.isResumed || c.identity == nil) {
 		if err := c.identify(ctx); err != nil {
 			return false, err
 		}
@@ -109,7 +111,8 @@ func (c *logCursor) advance(ctx context.Context, response []byte, err error) (bo
 	}
 	if c.isResumed && index < c.next {
 		return false, nil
-	} else if c.isResumed && index > c.next && !c.isConsumer { // A new tail skips removed entries in silence.
+	} else if c.isResumed && index > c.next && !c.isConsumer {
+		// A new Tail stream would silently skip removed entries.
 		return false, c.missed(index)
 	}
 	c.next, c.hasNext, c.isResumed = index+1, true, false
@@ -121,7 +124,8 @@ func (c *logCursor) missed(first int64) error {
 	return &Error{Kind: ErrEntriesMissed, Retry: RetryNever, Message: text, Index: first}
 }
 
-// identify notices if the indexes now mean other entries. One stream would notice that by itself.
+// identify checks whether the log was deleted or restored since the last check, so that its indexes now mean
+// other entries. An unbroken stream would notice that by itself.
 func (c *logCursor) identify(ctx context.Context) error {
 	position, _, err := c.log.Position(ctx)
 	if err != nil {
@@ -136,7 +140,7 @@ func (c *logCursor) identify(ctx context.Context) error {
 	case identity == nil || bytes.Equal(identity[:clusterEnd], c.identity[:clusterEnd]):
 		return failure(ErrDeleted, RetryNever, "the log was deleted while it was read", nil)
 	case c.isConsumer:
-		c.hasNext, c.isResumed = false, false // It resumes at the position that the backup has.
+		c.hasNext, c.isResumed = false, false // The consumer resumes at the position in the backup.
 	default:
 		return failure(ErrCompacted, RetryNever, "the cluster was restored from a backup, or recovered: entries "+
 			"that were read may be lost, and new ones have their indexes; read the log anew", nil)

@@ -13,7 +13,7 @@ const resolveTime = time.Second
 
 // endpoint is one place where the service may listen.
 type endpoint struct {
-	address  string // As it was configured. TLS verifies this name.
+	address  string // The address as configured. TLS verifies this name.
 	resolved string // One IP address of that name, with the port; empty if gRPC resolves the name.
 }
 
@@ -44,7 +44,8 @@ func (r *route) resolve(ctx context.Context, failed endpoint) []endpoint {
 	return all
 }
 
-// lookUp leaves a name to gRPC if it fails. That waits longer, and reports the reason.
+// lookUp returns an endpoint for each IP address of a host name. If the lookup fails, it returns the name
+// unresolved: gRPC then resolves it with a longer timeout, and reports the reason for a failure.
 func lookUp(ctx context.Context, address string) (found []endpoint) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil && !isSocket(address) && net.ParseIP(host) == nil {

@@ -11,18 +11,18 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Kind is a kind of [Error], for [errors.Is]. An error also matches the more general kinds of its own.
+// Kind is a kind of [Error], for [errors.Is]. An error matches its own kind and all more general kinds.
 type Kind string
 
 func (k Kind) Error() string { return "quorate: " + string(k) }
 
-// ErrReleased is why a [Lease] ends that the program itself has given up.
+// ErrReleased is the error of a [Lease] that the program itself has released.
 const ErrReleased Kind = "Released"
 
 // Retry says whether a call that failed may be repeated.
 type Retry string
 
-// What is known about a call that failed.
+// The values of [Retry], which say whether a failed call took effect.
 const (
 	RetrySafe      Retry = "safe"      // It took no effect.
 	RetryAmbiguous Retry = "ambiguous" // It may have taken effect.
@@ -39,7 +39,8 @@ type Error struct {
 	Index int64
 	// ErrUnreadable: the key or value that could not be decoded. The call itself took effect.
 	Raw Raw
-	// What led to it, if anything. ErrNotApplied: the step's error, or nil if it only missed its condition.
+	// The underlying error, if any. ErrNotApplied: the step's error, or nil if only its condition did not
+	// hold.
 	Cause error
 }
 
@@ -81,7 +82,8 @@ func invalid(format string, arguments ...any) *Error {
 
 func cancelled(ctx context.Context, retry Retry) *Error {
 	cause := context.Cause(ctx)
-	if cause != ctx.Err() { // Only as text: the kind of a lost lease says nothing about this call.
+	// Add the cause only as text: the kind of a lost lease says nothing about this call.
+	if cause != ctx.Err() {
 		cause = fmt.Errorf("%w (%v)", ctx.Err(), cause)
 	}
 	return failure(ErrCancelled, retry, "the caller gave up", cause)
@@ -106,7 +108,7 @@ func readError(f field) *Error {
 	return e
 }
 
-// errorTrailer comes with each error of the service itself.
+// errorTrailer is the gRPC trailer that carries each error of the service itself.
 const errorTrailer = "quorate-error-bin"
 
 // receive returns the next message of a stream, or io.EOF, or an *Error.
@@ -120,7 +122,8 @@ func receive(stream grpc.ClientStream) (data []byte, err error) {
 	return nil, transportError(err)
 }
 
-// isUnknownSession reports whether the service has refused a call since it does not have its session.
+// isUnknownSession reports whether the service has refused a call because it does not know the call's
+// session.
 func isUnknownSession(err error) bool {
 	return errors.Is(err, ErrSessionLost) && RetryOf(err) == RetrySafe
 }
@@ -133,7 +136,7 @@ func transportError(err error) *Error {
 		return invalid("%s", text)
 	case codes.ResourceExhausted:
 		return failure(ErrOverloaded, RetrySafe, text, nil)
-	case codes.Unavailable, codes.Canceled, codes.Internal: // The last: a balancer has reset the stream.
+	case codes.Unavailable, codes.Canceled, codes.Internal: // Internal: a load balancer has reset the stream.
 		return failure(ErrUnavailable, RetrySafe, text, nil)
 	default:
 		return failure(ErrFailed, RetryAmbiguous, text, nil)

@@ -34,7 +34,7 @@ func ExampleLock() {
 	client := must(quorate.Connect(ctx, ""))
 	defer client.Close()
 	grant := must(client.Lock("report").Acquire(ctx))
-	work := grant.Context() // It ends before anyone else gets the lock.
+	work := grant.Context() // This context ends before anyone else gets the lock.
 	fmt.Println(work.Err(), must(grant.Release()), context.Cause(work))
 	// Output: <nil> true quorate: Released
 }

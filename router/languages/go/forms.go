@@ -13,16 +13,17 @@ import (
 // its value reads the candidates, and tries again with the bytes of one that decodes to the same value.
 // A transaction cannot be tried twice, so it reads them first.
 
-const readerKey = 2 // The field of the key in a reader's request.
+const readerKey = 2 // The field number of the key in the request that reads the candidates.
 
 // comparison says where a request has the values that it looks for.
 type comparison struct {
-	reader             *method // It returns the candidates.
-	within, key, value int     // The last two are fields of each member of the list within, unless that is 0.
+	reader *method // The method that reads the candidates.
+	// Field numbers. If within is not 0, it is a list, and key and value are fields of each of its members.
+	within, key, value int
 }
 
 // hasForms reports whether an equal value may be stored with other bytes. A program that reads values as any
-// sees what is stored: null is no zero for it, and 1 is not 1.0.
+// sees exactly what is stored: null differs from a zero value, and 1 differs from 1.0.
 func hasForms(value any, isAny bool) bool {
 	switch it := value.(type) {
 	case nil, Raw:
@@ -47,7 +48,8 @@ const null = 0xf6
 
 var date = regexp.MustCompile(`^\d{4}-\d\d-\d\dT`)
 
-// normal returns the same bytes for all forms of a value, and nil for one of another type.
+// normal decodes data as the given type and encodes it again, so that all forms of a value get the same
+// bytes. It returns nil if the data does not fit the type.
 func normal(of reflect.Type, data Raw) Raw {
 	it := reflect.New(of)
 	if Unmarshal(data, it.Interface()) != nil {
@@ -58,8 +60,8 @@ func normal(of reflect.Type, data Raw) Raw {
 	return nil
 }
 
-// inStoredForms returns the request with the values that it looks for as they are stored. It passes over
-// the forms that were tried, unless that is nil, and adds those that it finds.
+// inStoredForms returns a copy of the request in which each value that it looks for is replaced by a stored
+// form of that value. If tried is not nil, it skips the forms in tried, and adds the ones that it finds.
 func (r *request) inStoredForms(ctx context.Context, tried map[string]bool) ([]byte, error) {
 	var failed firstError
 	replace := func(message []byte) []byte {
@@ -78,7 +80,8 @@ func (r *request) inStoredForms(ctx context.Context, tried map[string]bool) ([]b
 	return data, failed.err
 }
 
-// storedForm returns expected itself if there is no other form.
+// storedForm reads the candidates, and returns the first untried one that decodes to the same value as
+// expected but has other bytes. It returns expected if there is none.
 func (r *request) storedForm(ctx context.Context, key, expected Raw, tried map[string]bool) (Raw, error) {
 	of := r.types[string(expected)]
 	if of == nil {
@@ -111,7 +114,7 @@ func (r *request) storedForm(ctx context.Context, key, expected Raw, tried map[s
 	return expected, nil
 }
 
-// compare makes a call that looks for a value.
+// compare makes a call that looks for a value, and also tries the other stored forms of that value.
 func (s *Step[T]) compare(ctx context.Context) (err error) {
 	data, tried := s.data, map[string]bool{}
 	if s.method.compares.within != 0 {
@@ -121,14 +124,16 @@ func (s *Step[T]) compare(ctx context.Context) (err error) {
 		return s.call(ctx, data)
 	}
 	for known := -1; err == nil && known < len(tried); data, err = s.inStoredForms(ctx, tried) {
-		if known, err = len(tried), s.call(ctx, data); err != nil || s.found { // False is an absent field.
+		// Protobuf omits a false result, so found means true.
+		if known, err = len(tried), s.call(ctx, data); err != nil || s.found {
 			return err
 		}
 	}
 	return err
 }
 
-// asStep returns the request for a transaction. It reads no listing, which may be long.
+// asStep returns the encoded request for use in a transaction, with its values in their stored forms. It
+// skips the search for stored forms if that needs a listing, which may be long.
 func (r *request) asStep(ctx context.Context) ([]byte, error) {
 	if r.err != nil || len(r.types) == 0 || r.method.compares.reader.lists {
 		return r.data, r.err

@@ -7,8 +7,8 @@ import (
 )
 
 // Lease is the part of every grant that says whether the program may still rely on it. It ends before the
-// cluster gives the same to anyone else, and once it is lost it stays lost. It moves with its session to
-// another node.
+// cluster grants the same thing to another client, and once it is lost it stays lost. It moves with its
+// session to another node.
 type Lease struct {
 	handle
 	session *session
@@ -18,10 +18,10 @@ type Lease struct {
 	// The session's mutex guards the rest.
 	until     int64
 	ended     error
-	settled   bool  // The service has confirmed its end.
-	suspended int   // Transactions under way that would end it.
-	extending int   // Changes of its timeout that are under way.
-	extended  int64 // Pings up to this time may not know its timeout.
+	settled   bool  // The service has confirmed that the grant has ended.
+	suspended int   // The number of transactions in progress that would end the grant.
+	extending int   // The number of timeout changes in progress.
+	extended  int64 // Answers to pings sent up to this time may not reflect the new timeout.
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 	timer     *time.Timer
@@ -29,6 +29,7 @@ type Lease struct {
 	missedMessages bool // A Receive has lost its result, so the next node must deliver open messages again.
 }
 
+// hold attaches a newly decoded grant to the session, whose pings then renew it.
 func (s *session) hold(l *Lease) {
 	var target writer
 	putInt(&target, heldTargetHeld, l.held)
@@ -55,7 +56,7 @@ func (l *Lease) Err() error {
 	return l.check(clock())
 }
 
-// Remaining returns for how long the grant is safe without further word from the cluster; 0 if it has ended.
+// Remaining returns for how long the grant is safe without a renewal from the cluster; 0 if it has ended.
 func (l *Lease) Remaining() time.Duration {
 	l.session.mu.Lock()
 	defer l.session.mu.Unlock()
@@ -88,7 +89,7 @@ func (l *Lease) Context() context.Context {
 	return ctx
 }
 
-// leaseContext looks at the clock at each use, since the timer is late in a process that was frozen.
+// leaseContext checks the clock at each use, because the timer fires late in a process that was frozen.
 type leaseContext struct {
 	context.Context
 	lease *Lease
@@ -97,6 +98,7 @@ type leaseContext struct {
 func (c leaseContext) Done() <-chan struct{} { c.lease.Valid(); return c.Context.Done() }
 func (c leaseContext) Err() error            { c.lease.Valid(); return c.Context.Err() }
 
+// briefly makes a call that ends the grant, and waits at most the session timeout for it.
 func (l *Lease) briefly(release func(context.Context) (bool, error)) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.link.SessionTimeout)
 	defer cancel()
@@ -105,8 +107,9 @@ func (l *Lease) briefly(release func(context.Context) (bool, error)) (bool, erro
 
 func microseconds(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 
-// The following need the session's mutex.
+// Callers of the following functions must hold the session's mutex.
 
+// check ends the lease if it has expired, and returns nil if it is valid.
 func (l *Lease) check(now int64) error {
 	if l.ended == nil && now >= l.until {
 		l.end(failure(ErrSessionLost, RetryNever, "the grant was taken away, or its time has run out", nil))
@@ -118,7 +121,7 @@ func (l *Lease) check(now int64) error {
 }
 
 func (l *Lease) setUntil(until, now int64) {
-	l.check(now) // A late promise revives nothing.
+	l.check(now) // A late renewal must not revive an expired lease.
 	l.until = until
 	if l.check(now) == nil && l.ctx != nil {
 		l.timer.Reset(microseconds(until - now))
@@ -141,14 +144,15 @@ func (l *Lease) interrupt(why error) {
 	}
 }
 
-// prepare takes from the grants what the request may take, before it is sent.
+// prepare ends, suspends or shortens the request's leases before it is sent, on the assumption that the
+// request takes effect.
 func (r *request) prepare(isStep bool) {
 	for _, l := range r.leases {
 		switch {
 		case r.limit != nil:
 			now := clock()
 			l.extending++
-			if *r.limit > 0 { // The service refuses any other.
+			if *r.limit > 0 { // The service rejects a timeout of 0 or less.
 				l.setUntil(min(l.until, now+r.limit.Microseconds()/100*98), now)
 			}
 		case r.method.ends && isStep:
@@ -163,7 +167,7 @@ func (r *request) prepare(isStep bool) {
 	}
 }
 
-// settle tells the grants the outcome of a prepared request.
+// settle updates the request's leases once the outcome of the request is known.
 func (r *request) settle(isStep bool, e *Error) {
 	for _, l := range r.leases {
 		switch {
@@ -175,7 +179,8 @@ func (r *request) settle(isStep bool, e *Error) {
 			l.suspended--
 			if e == nil {
 				l.end(ErrReleased)
-				l.ended, l.settled = ErrReleased, true // A promise may have reported that as a loss.
+				// The answer to a ping may have reported the release as a loss.
+				l.ended, l.settled = ErrReleased, true
 			} else if e.Retry != RetrySafe && e.Kind != ErrNotApplied && e.Kind != ErrInvalidArgument {
 				l.end(ErrReleased)
 			}

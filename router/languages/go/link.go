@@ -11,16 +11,19 @@ import (
 )
 
 const (
-	delayMin  = 20 * time.Millisecond
-	delayMax  = time.Second
-	renewTime = 3 * time.Second // For so long after a connection, new credentials may still be on their way.
+	delayMin = 20 * time.Millisecond
+	delayMax = time.Second
+	// For this long after a connection is lost, a refusal fails no call, since new credentials may still
+	// arrive.
+	renewTime = 3 * time.Second
 	closeTime = 3 * time.Second
 	childTime = 4 * time.Second // A child that opens no session in this time is replaced.
 
-	patienceMin, patienceMax = 2 * time.Second, 10 * time.Second // For one address, and for a whole round.
+	// The minimum timeout for one address, and the timeout for a whole round of addresses.
+	patienceMin, patienceMax = 2 * time.Second, 10 * time.Second
 )
 
-// link is what a client and all its handles share. It opens one connection after another.
+// link is the state that a client and all its handles share. It opens a new connection whenever one is lost.
 type link struct {
 	route
 	ctx    context.Context
@@ -28,14 +31,14 @@ type link struct {
 	closed chan struct{}
 	latest atomic.Pointer[attempt]
 	lostAt time.Time // When the latest connection was given up.
-	failed endpoint  // Where it led.
+	failed endpoint  // The endpoint of that connection.
 
 	returns returns
 }
 
-// attempt is a connection, or why there is none.
+// attempt is the result of an attempt to connect: a connection, or the error that prevented it.
 type attempt struct {
-	session    *session // Without a connection: the one that waits for a takeover, if any.
+	session    *session // If there is no connection: the session that awaits a takeover, if any.
 	connection *connection
 	err        *Error
 	refused    bool // Calls fail, rather than wait for the next attempt.
@@ -54,7 +57,7 @@ func (l *link) keep() {
 			l.lostAt, l.failed, better = time.Now(), c.endpoint, c.alarm.better
 		}
 		if better != nil || delay == delayMin && a.session.awaitsTakeover() {
-			delay = min(2*delay, delayMax) // Its grants are running out, so the first attempt does not wait.
+			delay = min(2*delay, delayMax) // The grants are expiring, so the first attempt does not wait.
 		} else {
 			delay = backOff(l.ctx, delay)
 		}
@@ -62,7 +65,7 @@ func (l *link) keep() {
 		close(l.latest.Swap(a).replaced)
 	}
 	if a.connection != nil {
-		a.session.serve(a.connection) // It tells the service that the client is closed.
+		a.session.serve(a.connection) // This tells the service that the client is closed.
 	} else if a.session != nil {
 		a.session.end(errClosed)
 	}
@@ -83,7 +86,7 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 	} else if ctx.Err() == nil {
 		all, err := l.endpoints(ctx, l.failed)
 		patience := patienceMax / time.Duration(max(1, len(all)))
-		if old != nil && old == l.child { // It has started long ago.
+		if old != nil && old == l.child { // The child is already running, so it needs no time to start.
 			patience = childTime
 		}
 		reasons = append(reasons, err)
@@ -116,8 +119,9 @@ func isRefusal(err error) bool {
 	return errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)
 }
 
-// open takes the attempt's session over on that connection, or opens a new one. It closes a connection that it
-// does not keep. There is no error if the service has answered, but so late that the session is over.
+// open takes the attempt's session over on that connection, or opens a new one. It closes a connection that
+// it does not keep. If the service answers only after the session has expired, open returns nil without a
+// connection.
 func (a *attempt) open(ctx context.Context, c *connection, patience time.Duration) error {
 	s, l, isTakeover := a.session, c.link, a.session.awaitsTakeover()
 	if patience = max(patience, patienceMin); isTakeover {
@@ -148,7 +152,7 @@ func (a *attempt) open(ctx context.Context, c *connection, patience time.Duratio
 	if err == nil || !isTakeover && c.id != "" && c.ctx.Err() != nil {
 		return nil
 	}
-	l.child.kill() // It may be frozen, and it holds nothing that the program may still use.
+	l.child.kill() // The child may be frozen, and it holds nothing that the program may still use.
 	return fmt.Errorf("%s: %w%s", c.endpoint, cmp.Or(context.Cause(c.ctx), err), l.hint(err))
 }
 
@@ -158,7 +162,8 @@ func (l *link) await(ctx context.Context, once bool) (*attempt, *Error) {
 		a := l.latest.Load()
 		if a.connection.isUsable() && a.session.ctx.Err() == nil {
 			return a, nil
-		} else if (a.refused || once && a.err != nil) && a != old { // The files may have changed since the old one.
+		} else if (a.refused || once && a.err != nil) && a != old {
+			// Only a new failure counts: the credential files may have changed since the old attempt.
 			return nil, a.err
 		}
 		select {
@@ -182,7 +187,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// backOff waits for about that delay, and returns the next.
+// backOff sleeps for a random time between half the delay and the delay, and returns the next delay.
 func backOff(ctx context.Context, delay time.Duration) time.Duration {
 	pause(ctx, delay/2+rand.N(delay/2))
 	return min(2*delay, delayMax)

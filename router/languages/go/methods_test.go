@@ -1,6 +1,6 @@
 //go:build unix && methods
 
-// This test has a tag, since compiling every generic method takes long.
+// This test has a build tag, since compiling every generic method takes long.
 
 package quorate
 
@@ -33,7 +33,7 @@ func callAll(t *testing.T, h reflect.Value, called *sync.Map) {
 		if slices.Contains([]string{"Step", "Compute", "Work", "Serve", "Messages", "Err"}, m.Name) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // Some wait for ever.
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // Some methods wait forever.
 		var arguments []reflect.Value
 		for in := range function.Type().Ins() {
 			if in != reflect.TypeFor[[]Option]() {

@@ -1,7 +1,7 @@
 //go:build unix && moves
 
-// These tests stop, kill and freeze nodes. tests/languages/test_go_moves.py gives each a new cluster, and
-// carries out the orders that it prints.
+// These tests stop, kill and freeze nodes. tests/languages/test_go_moves.py gives each test a new cluster,
+// and carries out the orders that the test prints.
 
 package quorate
 
@@ -23,7 +23,7 @@ import (
 
 var replies = bufio.NewReader(os.Stdin)
 
-// order returns when each action has been applied to the node at that address.
+// order asks the Python test to apply each action to the node at that address, and waits until it has.
 func order(address string, actions ...string) {
 	for _, action := range actions {
 		fmt.Println("order:", action, address)
@@ -39,7 +39,7 @@ func nodeOf(c *Client) string {
 	return a.connection.endpoint.address
 }
 
-// restart stops the client's node three times, whichever that is.
+// restart restarts the node that the client is currently connected to, three times.
 func restart(c *Client) {
 	for range 3 {
 		order(nodeOf(c), "stop", "start")
@@ -82,7 +82,7 @@ func sent(c *Client) (n int) {
 	return n
 }
 
-// outlast waits until the promises that a grant has now are over. It must be renewed by then.
+// outlast waits for a grant's current remaining time, and checks that the grant has been renewed by then.
 func outlast(t *testing.T, l *Lease) {
 	t.Helper()
 	pause(l.Context(), l.Remaining())
@@ -301,7 +301,8 @@ func TestAResumedLogReportsWhatItHasMissed(t *testing.T) {
 	}
 }
 
-// resolveTo makes every host name stand for 127.0.0.N, for these N. Each test has its own process.
+// resolveTo makes every host name resolve to 127.0.0.N for each given N. It replaces the global resolver,
+// which is safe because each test has its own process.
 func resolveTo(t *testing.T, lasts ...byte) {
 	dns := must(net.ListenPacket("udp", "127.0.0.1:0"))
 	t.Cleanup(func() { dns.Close() })
@@ -317,7 +318,7 @@ func resolveTo(t *testing.T, lasts ...byte) {
 			question := query[12 : 12+slices.Index(query[12:], 0)+5]
 			answer := slices.Concat(query[:2], []byte{0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, question)
 			for _, last := range lasts {
-				if question[len(question)-3] == 1 { // It asks for IPv4.
+				if question[len(question)-3] == 1 { // The query asks for IPv4 addresses.
 					answer = append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 127, 0, 0, last)
 					answer[7]++
 				}

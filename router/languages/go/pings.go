@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// promise answers a ping. It says until when the program may rely on the session and on each grant.
+// promise is the service's answer to a ping. It says until when the program may rely on the session and on
+// each grant.
 type promise struct {
 	session, outage, trouble  string
 	state                     State
@@ -62,7 +63,7 @@ func (s *session) receivePromise(c *connection) error {
 	return err
 }
 
-// accept needs the mutex.
+// accept applies a promise: it renews the session and its grants. The caller must hold s.mu.
 func (s *session) accept(c *connection, p promise) {
 	if s.ended != nil {
 		return
@@ -90,7 +91,8 @@ func (s *session) accept(c *connection, p promise) {
 	}
 }
 
-// writePing names the grants that are valid, and returns the time of the ping. It needs the mutex.
+// writePing writes a ping that lists the valid grants, and returns the ping's time. The caller must hold
+// s.mu.
 func (s *session) writePing(w *writer) int64 {
 	now := clock()
 	for id, l := range s.leases {
@@ -142,7 +144,7 @@ func (s *session) sendPings(c *connection) {
 		putBool(&w, openRequestClose, closes)
 		putBool(&w, openRequestWantsToLeave, c.wantsToLeave.Load())
 		if c.pings.SendMsg(w.data) != nil {
-			return // The receiver learns why.
+			return // The receiving goroutine reports the error.
 		}
 	}
 }

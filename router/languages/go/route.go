@@ -19,16 +19,16 @@ import (
 
 const (
 	plaintextVariable = "QUORATE_PLAINTEXT_TOKEN"
-	affinity          = "quorate-affinity" // The header that is the same in all calls of a connection.
+	affinity          = "quorate-affinity" // All calls of a connection have the same value in this header.
 )
 
-// route finds the service: nodes, a proxy that runs already, or a child.
+// route says how to reach the service: at the nodes, at a proxy that is already running, or at a child proxy.
 type route struct {
 	Config
 	url                string
 	query              url.Values
-	addresses          []string // None for a child.
-	isDirect, hasTLS   bool     // isDirect: to nodes, without a proxy.
+	addresses          []string // Empty for a child proxy.
+	isDirect, hasTLS   bool     // isDirect: the client connects to the nodes, without a proxy.
 	bearer, bearerFile string
 	child              *child
 }
@@ -38,7 +38,7 @@ func (r *route) parse(text string) (err error) {
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, path, _ := strings.Cut(rest, "/")
 	path = escape.ReplaceAllStringFunc(strings.TrimSuffix(path, "/"), func(it string) string {
-		decoded, _ := url.PathUnescape(it) // The pattern has checked it.
+		decoded, _ := url.PathUnescape(it) // It cannot fail: the pattern matches only valid escapes.
 		return decoded
 	})
 	r.query, err = url.ParseQuery(query)
@@ -83,12 +83,13 @@ func (r *route) parse(text string) (err error) {
 	return nil
 }
 
-// escape leaves any other % in a namespace as it is, as Python does.
+// escape matches a percent escape. Any other % in a namespace stays as it is, as in Python.
 var escape = regexp.MustCompile("%[[:xdigit:]]{2}")
 
 func isSocket(address string) bool { return strings.HasPrefix(address, "unix:") }
 
-// endpoints returns the places to try in one round. It starts a child if none runs.
+// endpoints returns the places to try in one round. It starts a child proxy if the route needs one and none
+// is running.
 func (r *route) endpoints(ctx context.Context, failed endpoint) ([]endpoint, error) {
 	if r.isDirect {
 		return r.resolve(ctx, failed), nil
@@ -149,7 +150,8 @@ func (r *route) connect(to endpoint, options ...grpc.DialOption) (_ *grpc.Client
 	return grpc.NewClient(target, options...)
 }
 
-// hint names what to check if a port takes the connection, but hangs up or speaks no gRPC.
+// hint returns advice for an error message if a port accepts the connection, but hangs up or does not speak
+// gRPC.
 func (r *route) hint(err error) string {
 	if !r.isDirect || !hangUp.MatchString(err.Error()) {
 		return ""

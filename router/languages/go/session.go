@@ -12,10 +12,12 @@ import (
 const (
 	messageBytesMax = 2 << 20
 	requestBytesMax = messageBytesMax - 1024
-	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
-	takingMax       = 20 << 20 // Of those that wait for another call, which are weighed apart.
-	callWeight      = 2048
-	secretBytes     = 32
+	// The limit on the total weight of calls in flight. A call weighs the size of its request plus
+	// callWeight.
+	weightMax   = 32 << 20
+	takingMax   = 20 << 20 // The separate limit on the weight of calls that wait for another call.
+	callWeight  = 2048
+	secretBytes = 32
 )
 
 // session owns the program's grants and calls. It uses one connection at a time. A movable session outlasts
@@ -25,12 +27,12 @@ type session struct {
 	ctx              context.Context // Ends with the session.
 	cancel           context.CancelFunc
 	pingNow, sendNow chan struct{}
-	decoding         sync.WaitGroup // Responses that may have grants, until these are in leases.
+	decoding         sync.WaitGroup // Counts responses that may contain grants that are not in leases yet.
 
 	// Only the goroutine that opens connections changes these.
-	secret     []byte // Nil through a proxy.
+	secret     []byte // Nil if the client uses a proxy.
 	generation int64
-	patience   time.Duration // For each address, in the next round of a takeover.
+	patience   time.Duration // The timeout for each address in the next round of a takeover.
 	alarmTime  time.Duration
 
 	mu             sync.Mutex
@@ -38,16 +40,17 @@ type session struct {
 	until          int64
 	expiry         *time.Timer
 	isMovable      bool
-	isDetached     bool // It waits for a takeover.
+	isDetached     bool // The session has no connection, and waits for a takeover.
 	state          State
 	outage         string // Why the service reaches no node.
 	apiVersion     int64
 	leases         map[int64]*Lease
 	calls          map[int64]*call
-	urgent, queued []*call // Only the latter wait while too much is under way.
+	urgent, queued []*call // Calls to send. Back-pressure holds back only the queued ones.
 	lastID         int64
 	weight, taking int
-	stalled        time.Duration // Since a call in weight was answered, or weight was low.
+	// The time since a call that counts in weight was answered, or since weight was low.
+	stalled time.Duration
 }
 
 var errSilent = errors.New("the service did not answer in time")
@@ -77,7 +80,8 @@ func (s *session) serve(c *connection) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { c.fail(repeat(c, s.receivePromise)) })
 	tasks.Go(func() {
-		if err := repeat(c, s.receiveResults); s.link.ctx.Err() == nil { // Closing awaits the end of the pings.
+		// A client that closes waits for the ping stream to end instead.
+		if err := repeat(c, s.receiveResults); s.link.ctx.Err() == nil {
 			c.cancel(err)
 		}
 	})
@@ -138,7 +142,8 @@ func (s *session) endLocked(why *Error) {
 	}
 }
 
-// isAlive checks the clock, since the timer is late in a process that was frozen. It needs the mutex.
+// isAlive ends the session if it has expired, and reports whether it is still alive. It checks the clock
+// because the timer fires late in a process that was frozen. The caller must hold s.mu.
 func (s *session) isAlive() bool {
 	if clock() >= s.until {
 		s.endLocked(sessionLost(errSilent))

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// feed is a listing or a watch: one gRPC call after another.
+// feed reads a listing or a watch, and opens a new gRPC stream when the current one breaks.
 type feed struct {
 	*request
 	ctx       context.Context
-	arguments []byte // The request that continues it without a gap or a repetition; nil if there is none.
+	arguments []byte // The request that resumes the feed without a gap or a repeat; nil if none can.
 	after     Position
 	cursor    cursor // Nil for watches, and for listings that cannot continue.
 	session   *session
@@ -53,14 +53,16 @@ func (f *feed) next() (data []byte, err error) {
 			}
 		}
 		f.stop()
-		if f.stream = nil; isUnknownSession(err) && f.via != nil { // Also if a balancer now sends its calls to another node.
+		// A load balancer may now be sending the session's calls to another node.
+		if f.stream = nil; isUnknownSession(err) && f.via != nil {
 			f.session.reroute(f.via, err)
 		}
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed
 		}
 		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrBadPosition && f.after != "" {
-			// The position is the watch's own, not the program's, so the history that it followed is gone.
+			// The refused position came from the watch itself, not from the program, so the history that the
+			// watch followed is gone.
 			return nil, failure(ErrCompacted, e.Retry, "the watch cannot continue: "+e.Message, nil)
 		}
 		broken := errors.Is(err, ErrUnavailable) && RetryOf(err) != RetryNever || errors.Is(err, ErrSessionLost)
@@ -78,7 +80,7 @@ func (f *feed) next() (data []byte, err error) {
 	return nil, cancelled(f.ctx, RetrySafe)
 }
 
-// receive returns the stream's next response that the program has not had yet.
+// receive returns the stream's next response that the program has not received yet.
 func (f *feed) receive() ([]byte, error) {
 	for {
 		if f.method.pulls && f.opening == nil {
@@ -93,8 +95,8 @@ func (f *feed) receive() ([]byte, error) {
 	}
 }
 
-// reportOpening tells the carriers whether a new stream has reached the service. It has if the error is the
-// service's own, as in an election.
+// reportOpening tells the carriers whether a new stream has reached the service. An error from the service
+// itself, as during an election, counts as reaching it.
 func (f *feed) reportOpening(err error) {
 	if f.opening != nil && f.ctx.Err() == nil {
 		f.fault = nil
@@ -157,7 +159,8 @@ func (s *Step[T]) list(ctx context.Context) iter.Seq2[T, error] {
 	}
 }
 
-// watch returns when the watch has begun or failed. A second loop continues where the first was left.
+// watch starts a watch, and returns its iterator once it has begun or failed. A second loop over the iterator
+// continues where the first one stopped.
 func (s *Step[T]) watch(ctx context.Context) iter.Seq2[T, error] {
 	f := s.feed(ctx)
 	data, err := f.next()

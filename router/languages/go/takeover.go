@@ -11,11 +11,13 @@ import (
 // a grant that the program relies on must never be missing from the claims.
 
 const (
-	takeoverTime = 1500 * time.Millisecond // After a freeze, a grant has time for only a few addresses.
+	// The timeout for each address. It is short, since grants expire soon after a node freezes.
+	takeoverTime = 1500 * time.Millisecond
 	claimBytes   = 1 << 20
 )
 
-// detach prepares a takeover, or ends a session that cannot move. Each grant lasts as it was promised.
+// detach prepares a takeover, or ends a session that cannot move. During a takeover, each grant stays valid
+// until its latest promise expires.
 func (s *session) detach(cause error) {
 	s.mu.Lock()
 	if !s.isMovable {
@@ -32,7 +34,7 @@ func (s *session) detach(cause error) {
 			r.lease.missedMessages = true
 		}
 		for _, step := range r.steps {
-			if step.method.ends { // The transaction may have ended them, so they get no claims.
+			if step.method.ends { // The transaction may have ended these grants, so do not claim them.
 				for _, l := range step.leases {
 					l.end(ErrReleased)
 				}
@@ -48,7 +50,8 @@ func (s *session) detach(cause error) {
 	s.decoding.Wait() // A caller may have a grant that is not in s.leases yet.
 }
 
-// awaitsTakeover is false for a nil session.
+// awaitsTakeover reports whether the session has lost its connection and can still move. The session may be
+// nil.
 func (s *session) awaitsTakeover() bool {
 	if s == nil {
 		return false
@@ -58,7 +61,8 @@ func (s *session) awaitsTakeover() bool {
 	return s.isDetached && s.isAlive()
 }
 
-// withClaims adds the claims to a first ping, and returns as many messages as they need. It needs the mutex.
+// withClaims adds the claims to a first ping, and returns as many messages as the claims need. The caller
+// must hold s.mu.
 func (s *session) withClaims(w writer) (messages [][]byte) {
 	claimed := maps.Clone(s.leases)
 	for _, c := range s.calls {
@@ -113,8 +117,8 @@ func (s *session) attach(c *connection, first promise) *session {
 	return s
 }
 
-// missRound notes that no address has taken the session over. Calls that must not wait for the next round
-// return to [link.await], which tells them why.
+// missRound records a round in which no address took the session over, and doubles the timeout. Calls that
+// must not wait for the next round return to [link.await], which reports the reason.
 func (s *session) missRound(isRefused bool) {
 	s.patience = min(2*s.patience, patienceMax)
 	s.mu.Lock()
@@ -126,9 +130,10 @@ func (s *session) missRound(isRefused bool) {
 	}
 }
 
-// afterRepetition corrects the result of a call that ends grants, since its first attempt may have ended them.
+// afterRepetition corrects the result of a repeated call that ends grants: its first attempt may already have
+// ended them.
 func afterRepetition(m *method, r result) result {
-	var answers []bool // A single false is an absent field.
+	var answers []bool // Protobuf omits a single false result.
 	for f := new(reader).read(r.response); f.next(); {
 		if f.number == firstField {
 			getPacked(getBool)(f, &answers)

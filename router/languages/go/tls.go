@@ -47,13 +47,15 @@ func readFile(name string) ([]byte, error) {
 	data, err := os.ReadFile(name)
 	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
 		if text, found := bytes.CutPrefix(data, []byte(mark)); found {
-			return bytes.ReplaceAll(text, []byte{0}, nil), err // What counts in the text is ASCII.
+			// The contents are ASCII, so dropping zero bytes decodes UTF-16.
+			return bytes.ReplaceAll(text, []byte{0}, nil), err
 		}
 	}
 	return data, err
 }
 
-// trust accepts what the CAs in a file have signed, unless a list in that file revokes it, however old.
+// trust makes config accept certificates that the CAs in a file have signed, unless a revocation list (CRL)
+// in that file revokes them. Outdated lists still apply.
 func trust(config *tls.Config, file string) error {
 	text, err := readFile(file)
 	config.RootCAs = x509.NewCertPool()
@@ -61,7 +63,8 @@ func trust(config *tls.Config, file string) error {
 		config.RootCAs.AddCert(ca)
 	} else if !config.RootCAs.AppendCertsFromPEM(text) {
 		return cmp.Or(err, fmt.Errorf("%s has no certificate", file))
-	} else if bytes.IndexByte(text, asn1.TagOID) >= 0 { // No text has that byte, and every list in DER has.
+	} else if bytes.IndexByte(text, asn1.TagOID) >= 0 {
+		// PEM text never contains this byte, and every CRL in DER does.
 		return fmt.Errorf("%s has a part in DER format, which must be in PEM format", file)
 	}
 	var cas []*x509.Certificate
@@ -79,7 +82,9 @@ func trust(config *tls.Config, file string) error {
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		shown := slices.Concat(state.VerifiedChains...)
-		for at := 0; at < len(shown); at++ { // A chain ends at any CA in the file, also below a revoked one.
+		// A verified chain may end at any CA in the file, even one whose issuer is revoked. So add those
+		// issuers.
+		for at := 0; at < len(shown); at++ {
 			for _, ca := range cas {
 				if !slices.ContainsFunc(shown, ca.Equal) && hasIssued(ca, shown[at]) {
 					shown = append(shown, ca)
@@ -96,10 +101,12 @@ func trust(config *tls.Config, file string) error {
 	return nil
 }
 
-// A serial number with more bits is random. It names one certificate, even if its CA has several keys.
+// A serial number with more bits than this is random. It identifies one certificate, even if its CA has
+// several keys.
 const countedBits = 40
 
-// checkList refuses a list that its CA has not signed, since a revoked certificate may be missing from it.
+// checkList fails if the revocation list revokes a certificate of the chain. It also fails if the CA has not
+// signed the list, since a revoked certificate may then be missing from it.
 func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file string) error {
 	signer := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
 		return isSameName(ca.Subject, list.Issuer) &&
@@ -120,11 +127,12 @@ func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file s
 	return nil
 }
 
-// hasIssued checks the signature, since a CA and its successor may have the same name.
+// hasIssued reports whether the CA has issued the certificate. It checks the signature, since a CA and its
+// successor may have the same name.
 func hasIssued(ca, one *x509.Certificate) bool {
 	return isSameName(ca.Subject, one.Issuer) &&
 		ca.CheckSignature(one.SignatureAlgorithm, one.RawTBSCertificate, one.Signature) == nil
 }
 
-// isSameName ignores the type of a text and its letter case, by RFC 5280, section 7.1.
+// isSameName compares two names regardless of string type and letter case, as in RFC 5280, section 7.1.
 func isSameName(one, other pkix.Name) bool { return strings.EqualFold(one.String(), other.String()) }

@@ -19,7 +19,8 @@ type Position string
 // Bytes is the type for keys that are bytes: []byte is not comparable.
 type Bytes = cbor.ByteString
 
-// Raw is the type for values that stay in CBOR. It takes even stored bytes that are no value, as tag 24.
+// Raw is the type for values that stay in CBOR. It even accepts stored bytes that are not a valid value, and
+// wraps them in tag 24.
 type Raw = cbor.RawMessage
 
 // Pair is a key with its value.
@@ -28,13 +29,13 @@ type Pair[K, V any] struct {
 	Value V
 }
 
-// Linearizable lets a read include every write that was complete before. That is the default.
+// Linearizable makes a read see every write that completed before the read began. That is the default.
 func Linearizable() Option { return WithRead(ReadLevel{Linearizable: new(true)}) }
 
-// Sequential lets a read include at least what this client has written or read, in any session.
+// Sequential makes a read see at least what this client has written or read, in any session.
 func Sequential() Option { return WithRead(ReadLevel{Sequential: new(true)}) }
 
-// Causal lets a read include at least everything up to the position.
+// Causal makes a read see at least everything up to the position.
 func Causal(position Position) Option { return WithRead(ReadLevel{Causal: &position}) }
 
 // Stale lets the answer to a read be at most this old.
@@ -43,14 +44,14 @@ func Stale(age time.Duration) Option { return WithRead(ReadLevel{Stale: &age}) }
 // Marshal encodes a value as all calls do. It fails with [ErrInvalidArgument] if a part of the value would be
 // lost, such as an unexported field that is neither zero nor tagged `json:"-"`.
 //
-// A struct becomes a dict, named by its tags cbor or json. Nil slices and maps are empty ones. A map to
-// struct{} is a set, and becomes a sorted list. The keys of other maps become texts. Times keep microseconds,
-// and a duration becomes its text by ISO 8601.
+// A struct becomes a dict whose keys come from its cbor or json tags. Nil slices and maps become empty ones.
+// A map to struct{} is a set, and becomes a sorted list. The keys of other maps become strings. Times keep
+// microseconds, and a duration becomes an ISO 8601 string.
 //
-// A type's MarshalCBOR comes first. Otherwise Marshal takes the first of MarshalJSON, MarshalText,
-// MarshalBinary and the type's fields from which the value comes back. It trusts MarshalCBOR, and the
-// MarshalBinary of a struct without exported fields. For a type with unexported contents, a method Equal
-// decides whether the value came back.
+// A type's MarshalCBOR comes first. Otherwise Marshal tries MarshalJSON, MarshalText, MarshalBinary and the
+// type's fields, and uses the first form that decodes to the same value again. It skips this check for
+// MarshalCBOR, and for the MarshalBinary of a struct without exported fields. For a type with unexported
+// contents, its Equal method decides whether the decoded value is the same.
 //
 // Some forms matter to programs in other languages:
 //   - json.RawMessage and most url.URL values are bytes, and a big.Int beyond 64 bits is text.
@@ -71,12 +72,12 @@ func marshal(value any, earlier bool) (Raw, error) {
 	return data, nil
 }
 
-// Unmarshal decodes a value as all calls do. It fails with [ErrUnreadable], also if it would have to change an
-// integer or cut a list. An any gets nil, bool, int64, float64, string, []byte, time.Time, []any or
-// map[string]any, so a duration in it comes back as text.
+// Unmarshal decodes a value as all calls do. It fails with [ErrUnreadable], also if it would have to change
+// an integer or truncate a list. A target of type any gets nil, bool, int64, float64, string, []byte,
+// time.Time, []any or map[string]any, so a duration in it comes back as text.
 //
-// Null and a missing field become the zero value: use a pointer to tell them from it. A float32 rounds. A
-// time.Time reads a number as seconds since 1970.
+// Null and a missing field become the zero value: use a pointer to distinguish them from a stored zero. A
+// float32 is rounded. A time.Time reads a number as seconds since 1970.
 //
 // Data that fits a type's own number, text or exported fields is read without UnmarshalJSON and
 // UnmarshalText, because earlier clients stored it that way. So a method that only changes a number's unit or

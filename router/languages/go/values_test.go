@@ -37,7 +37,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// firstEncoder is that of the first release.
+// firstEncoder is the encoder of the first release.
 var firstEncoder = must(cbor.EncOptions{
 	Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired, NilContainers: cbor.NilContainerAsEmpty,
 }.EncMode())

@@ -32,7 +32,8 @@ type writer struct {
 	data    []byte
 	leases  []*Lease // The grants that the message names.
 	earlier bool     // See Config.EarlierForms.
-	// Unless it is nil: by their bytes, the types of the values that may be stored in other forms.
+	// The Go types of the values that may be stored in other forms, keyed by their encoded bytes. Nil if the
+	// call compares no values.
 	types map[string]reflect.Type
 }
 
@@ -40,7 +41,7 @@ func (w *writer) tag(n int, kind protowire.Type) []byte {
 	return protowire.AppendTag(w.data, protowire.Number(n), kind)
 }
 
-// enclose turns what was written since start into the field n.
+// enclose wraps the bytes written since start in a length-delimited field with number n.
 func (w *writer) enclose(n, start int) {
 	head := protowire.AppendTag(make([]byte, 0, 16), protowire.Number(n), protowire.BytesType)
 	w.data = slices.Insert(w.data, start, protowire.AppendVarint(head, uint64(len(w.data)-start))...)
@@ -69,7 +70,8 @@ func putSeconds(w *writer, n int, it time.Duration) {
 	w.data = protowire.AppendFixed64(w.tag(n, protowire.Fixed64Type), math.Float64bits(seconds))
 }
 
-// putKey keeps the earlier forms, since an entry is found by the bytes of its key.
+// putKey writes a key. It always uses the forms of release 0.1.0, since an entry is found by the bytes of its
+// key.
 func putKey[K any](w *writer, n int, it K) { putCBOR(w, n, it, true) }
 
 func putValue[V any](w *writer, n int, it V) {
@@ -86,7 +88,8 @@ func putCBOR(w *writer, n int, it any, earlier bool) Raw {
 	return data
 }
 
-// putHeld writes 0, which no grant has, for one of an ended session: its id means another in the next.
+// putHeld writes a grant's id. If the grant's session has ended, it writes 0, which no grant has, because the
+// next session may use the same id for another grant.
 func putHeld[G interface{ asLease() *Lease }](w *writer, n int, grant G) {
 	if l := grant.asLease(); l.session.ctx.Err() == nil {
 		w.leases = append(w.leases, l)
@@ -114,10 +117,10 @@ func putDict[K comparable, V any](w *writer, n int, all map[K]V, put func(*write
 	}
 }
 
-// reader is what all fields of one message share.
+// reader is the decoding state that all fields of one message share.
 type reader struct {
 	firstError
-	session *session // It keeps the grants in the message.
+	session *session // The session that owns the grants in the message.
 }
 
 // field is a cursor over the fields of a message.
@@ -207,7 +210,8 @@ func getPacked[T any](get func(field, *T)) func(field, *[]T) {
 	}
 }
 
-// getDict leaves out entries that cannot be decoded. The call's error tells of the first.
+// getDict returns a decoder for the entries of a map. It omits entries that cannot be decoded, and the call
+// returns the error of the first such entry.
 func getDict[K comparable, V any](get func(field, *Pair[K, V])) func(field, *map[K]V) {
 	return func(f field, to *map[K]V) {
 		if *to == nil {

@@ -16,7 +16,7 @@ import (
 const (
 	firstPause   = time.Second
 	longestPause = time.Minute
-	returnsMax   = 4096 // The tasks whose returns a client counts.
+	returnsMax   = 4096 // The maximum number of tasks whose releases a client counts.
 )
 
 // Serve passes one task after another to handle, until ctx ends. It then returns nil. It outlasts outages and
@@ -56,7 +56,7 @@ func (h WorkQueue[V]) Serve(
 func (h *Task[V]) serve(ctx context.Context, handle func(context.Context, *Task[V]) error, first time.Duration) {
 	finish := h.Complete
 	if err := h.run(ctx, handle); err != nil && ctx.Err() != nil {
-		return // Work releases it.
+		return // Work releases the task.
 	} else if err != nil {
 		slog.Warn("quorate: a task failed", "id", h.ID, "attempt", h.Attempt, "error", err)
 		finish = func(ctx context.Context) (bool, error) {
@@ -81,7 +81,8 @@ func (h *Task[V]) run(ctx context.Context, handle func(context.Context, *Task[V]
 	return handle(ctx, h)
 }
 
-// cancelIfLost ignores a release, which would otherwise cancel the handler's own call to complete the task.
+// cancelIfLost cancels the context if the lease is lost. It ignores a release, which would otherwise cancel
+// the handler's own call to complete the task.
 func (l *Lease) cancelIfLost(ctx context.Context, cancel context.CancelCauseFunc) {
 	for ctx.Err() == nil {
 		select {
@@ -90,7 +91,7 @@ func (l *Lease) cancelIfLost(ctx context.Context, cancel context.CancelCauseFunc
 			if err := l.Err(); err != nil && !errors.Is(err, ErrReleased) {
 				cancel(err)
 			}
-			pause(ctx, 100*time.Millisecond) // A transaction that is not applied makes it valid again.
+			pause(ctx, 100*time.Millisecond) // A transaction that is not applied makes the lease valid again.
 		}
 	}
 }
@@ -115,12 +116,13 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 			if err == nil {
 				func() {
 					hasReturned := false
-					defer func() { // If these calls fail, the service releases it after a timeout.
+					defer func() { // If these calls fail, the service releases the task after a timeout.
 						reason, panicked := "the worker called runtime.Goexit", recover()
 						if panicked != nil {
 							reason = fmt.Sprint("panic: ", panicked)
 						}
-						if !hasReturned && task.Valid() { // Or one task could crash workers for ever.
+						// Use up an attempt, or one task could crash workers forever.
+						if !hasReturned && task.Valid() {
 							task.briefly(func(ctx context.Context) (bool, error) {
 								return task.Fail(ctx, WithError(reason))
 							})
@@ -134,7 +136,7 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 					hasReturned = true
 				}()
 			} else if errors.Is(err, ErrSessionLost) || errors.Is(err, ErrOutcomeUnknown) {
-				pause(ctx, 100*time.Millisecond) // The queue hands out again what that session took.
+				pause(ctx, 100*time.Millisecond) // The queue redelivers the tasks that the lost session took.
 			} else if errors.Is(err, ErrSessionClosing) {
 				pause(ctx, time.Second) // The next session begins when this one has timed out.
 			} else {
@@ -145,7 +147,8 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 	}
 }
 
-// returns counts how often a client has released each task. A shutdown does that only once.
+// returns counts how often a client has released each task. A shutdown releases a task only once, so a high
+// count points to a faulty worker.
 type returns struct {
 	mu     sync.Mutex
 	counts map[returned]int
@@ -167,7 +170,7 @@ func (r *returns) count(task returned) int {
 	return r.counts[task]
 }
 
-// noteReturn warns at a task's 3rd release, its 30th, and so on.
+// noteReturn counts a release of an unfinished task, and logs a warning at the 3rd, the 30th, and so on.
 func (h *Task[V]) noteReturn() {
 	if !h.Valid() {
 		return

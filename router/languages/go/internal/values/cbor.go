@@ -1,6 +1,6 @@
 package values
 
-// The items of CBOR (RFC 8949). The functions that read need well-formed data.
+// Reads and writes CBOR items (RFC 8949). The reading functions require well-formed data.
 
 import (
 	"bytes"

@@ -1,6 +1,6 @@
 package values
 
-// Says whether a value has contents, and whether it has come back.
+// Checks whether a value is blank, and whether it has survived a round trip through its stored form.
 
 import (
 	"math"
@@ -32,13 +32,13 @@ func isBlank(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// alike is like reflect.DeepEqual. But it takes nil for empty, skips bookkeeping and fields tagged "-",
+// alike is like reflect.DeepEqual. But it treats nil as empty, skips bookkeeping and fields tagged "-",
 // compares times to the microsecond, and lets a type's method Equal judge unexported fields.
 func alike(a, b reflect.Value) bool { return new(comparison).alike(a, b) }
 
 type comparison struct {
-	seen      map[[2]reflect.Value]bool // Pointers and maps under way, since a value may contain itself.
-	isRetyped bool                      // An any had a number as an integer and as a float.
+	seen      map[[2]reflect.Value]bool // The pointers and maps visited, since a value may contain itself.
+	isRetyped bool                      // An any held an integer on one side and a float on the other.
 }
 
 func (c *comparison) alike(a, b reflect.Value) bool {

@@ -15,7 +15,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Decode reads into what the pointer to points at.
+// Decode decodes CBOR data into the value that the pointer to refers to.
 func Decode(data []byte, to any) error {
 	v := reflect.ValueOf(to)
 	if _, isAny := to.(*any); isAny || v.Kind() != reflect.Pointer || v.IsNil() {
@@ -110,7 +110,8 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 	return misfit(item, s)
 }
 
-// isBeyondSeconds reports whether an item is a number that lies after the year 9999, as milliseconds do.
+// isBeyondSeconds reports whether an item is a number that, read as seconds since 1970, is after the year
+// 9999. A timestamp in milliseconds is such a number.
 func isBeyondSeconds(item []byte) bool {
 	n, isInteger := integerOf(item)
 	return isInteger && n > lastSecond || isFloat(item) && floatOf(item) > lastSecond
@@ -122,7 +123,7 @@ func misfit(item []byte, s *shape) error {
 	return fmt.Errorf("%s does not fit %v: read it with another type, or as any", describeItem(item), s.typ)
 }
 
-// describeItem shows no contents, which may be secret.
+// describeItem names an item's type for an error message. It omits the contents, which may be secret.
 func describeItem(item []byte) string {
 	if isFloat(item) {
 		return "the float"
@@ -132,7 +133,8 @@ func describeItem(item []byte) string {
 	}[item[0]>>5]
 }
 
-// fittingFloat returns a number for a float of that size. A float32 may round a float, but no integer.
+// fittingFloat reads a number, and reports whether it fits a float with that many bits. A float may be
+// rounded to a float32, but an integer must stay exact.
 func fittingFloat(item []byte, bits int) (x float64, ok bool) {
 	if n, isInteger := integerOf(item); isInteger {
 		if x = float64(n); bits == 32 {
@@ -157,7 +159,7 @@ func decodeList(item []byte, v reflect.Value, s *shape) error {
 		count, rest = contentsOf(item)
 	}
 	if s.typ == rawJSONType && count == 0 {
-		v.SetZero() // encoding/json refuses an empty one that is not nil.
+		v.SetZero() // encoding/json rejects an empty RawMessage that is not nil.
 		return nil
 	} else if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(s.typ, count, count))
@@ -252,7 +254,7 @@ func decodeRecord(whole []byte, v reflect.Value, s *shape) error {
 			at = s.fieldFor(name, at)
 		}
 		item, rest = cutItem(rest)
-		// A key in another case does not replace the field's own.
+		// A key that differs in letter case does not overwrite a field that was already read.
 		if at < 0 || isRead[at] && !bytes.HasSuffix(name, []byte(s.fields[at].name)) {
 			continue
 		}
@@ -271,10 +273,11 @@ func decodeRecord(whole []byte, v reflect.Value, s *shape) error {
 	return nil
 }
 
-// fieldFor returns the field for the key of a dict, or -1. Most keys come in the order of the fields.
+// fieldFor returns the index of the struct field for a dict key, or -1. It tries the likely index first,
+// since most keys come in the order of the fields.
 func (s *shape) fieldFor(key []byte, likely int) int {
 	var name []byte
-	if n, ok := integerOf(key); ok { // The tag keyasint.
+	if n, ok := integerOf(key); ok { // The struct tag option keyasint writes integer keys.
 		name = strconv.AppendInt(nil, n, 10)
 	} else if majorOf(key) == cborText {
 		name = stringOf(key)

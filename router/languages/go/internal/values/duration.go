@@ -1,6 +1,6 @@
 package values
 
-// Durations as texts by ISO 8601.
+// Converts durations to and from ISO 8601 strings.
 
 import (
 	"errors"
@@ -34,7 +34,7 @@ var (
 	isoUnits = [...]time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, time.Minute, time.Second}
 )
 
-// parseDuration also takes a sign before each number, as Java writes it.
+// parseDuration parses an ISO 8601 duration. It also accepts a sign before each number, as Java writes it.
 func parseDuration(text string) (time.Duration, error) {
 	text = strings.ToUpper(strings.ReplaceAll(text, ",", "."))
 	parts := isoDuration.FindStringSubmatch(text)

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// encodeStepsMax ends a cycle. It counts pointers too, and is far beyond the depth that the service takes.
+// encodeStepsMax limits the nesting depth, which stops a cyclic value. Pointers count as levels too. The
+// limit is far beyond the depth that the service accepts.
 const encodeStepsMax = 200
 
 var (
@@ -28,7 +29,7 @@ var (
 )
 
 type encodeState struct {
-	earlier bool // See marshal.
+	earlier bool // Use the forms of the first release: see Encode.
 	steps   int
 }
 
@@ -44,7 +45,7 @@ func (e encodeState) value(out []byte, v reflect.Value, s *shape) ([]byte, error
 		return nil, errCycle
 	}
 	if s.reads&viaCBOR != 0 {
-		e.earlier = true // UnmarshalCBOR gets the bytes as they are, and knows only those forms.
+		e.earlier = true // UnmarshalCBOR gets the raw bytes, and knows only the earlier forms.
 	}
 	if s.writes == 0 {
 		return e.byKind(out, v, s)
@@ -81,7 +82,8 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 			return nil, fmt.Errorf("a reader cannot know which type to make for the interface %v: "+
 				"use a concrete type or any, or a string for an error", s.typ)
 		}
-		if !v.IsNil() && v.Elem().Type() == jsonNumberType && !e.earlier { // Its text would stay a text.
+		// Otherwise the json.Number would be stored, and read back, as a string.
+		if !v.IsNil() && v.Elem().Type() == jsonNumberType && !e.earlier {
 			item, err := fromJSON([]byte(v.Elem().String()), 0)
 			return append(out, item...), err
 		}
@@ -107,7 +109,7 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 	return nil, fmt.Errorf("%v has no stored form: convert it, or tag its field `json:\"-\"`", s.typ)
 }
 
-// appendDate writes what the service would make of the time.
+// appendDate writes a time in the normalized form that the service stores.
 func appendDate(out []byte, t time.Time) ([]byte, error) {
 	layout := time.RFC3339
 	if t = t.Truncate(time.Microsecond); t.IsZero() {
@@ -156,7 +158,7 @@ func (e encodeState) list(out []byte, v reflect.Value, s *shape) (_ []byte, err 
 	return out, nil
 }
 
-// hasTextKeys reports whether the first release could store the map.
+// hasTextKeys reports whether all keys of a map encode as text. The first release could store only such maps.
 func (e encodeState) hasTextKeys(v reflect.Value, s *shape) bool {
 	for key := range v.Seq() {
 		if item, err := e.value(nil, key, s.key); err != nil || majorOf(item) != cborText {
@@ -242,7 +244,8 @@ func (e encodeState) keyText(key reflect.Value, s *shape) (string, error) {
 	if err == nil && majorOf(item) == cborText && (e.earlier || s.writes&viaCBOR != 0) {
 		return string(stringOf(item)), nil
 	}
-	var viaMethod []byte // It comes first, as in encoding/json. If it fails, the other form may serve.
+	// MarshalText comes first, as in encoding/json. If it fails, the other form may work.
+	var viaMethod []byte
 	if s.writes&viaText != 0 || s.typ == timeType {
 		viaMethod, _ = writeVia(viaText, key)
 	}
@@ -330,7 +333,8 @@ func (f *structField) isOmitted(v reflect.Value) bool {
 	return f.isWrapped && isBlank(v) || f.omitEmpty && f.isEmpty(v) || f.omitZero && f.isZero(v)
 }
 
-// isEmpty is the rule of fxamacker/cbor for omitempty, except that it omits nothing with contents.
+// isEmpty reports whether omitempty omits a value. It follows fxamacker/cbor, except that it omits nothing
+// that has contents.
 func (s *shape) isEmpty(v reflect.Value) bool {
 	switch {
 	case s.typ == timeType || s.typ == bigIntType || s.typ == cborTagType:
@@ -356,7 +360,8 @@ func (s *shape) isEmpty(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// isZero is the rule for omitzero. It does not trust IsZero alone, which an embedded field may provide.
+// isZero reports whether omitzero omits a value. It does not trust IsZero alone, which an embedded field may
+// provide.
 func (s *shape) isZero(v reflect.Value) bool {
 	if s.toArray && s.writes&viaCBOR == 0 {
 		return false

@@ -1,7 +1,7 @@
 package values
 
-// Converts between items and the JSON of a type's own methods. A number whose digits no int64 or float64
-// keeps is stored as a text.
+// Converts between CBOR items and the JSON of a type's MarshalJSON and UnmarshalJSON. A number is stored as a
+// string if neither int64 nor float64 keeps all its digits.
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ type jsonStyle uint8
 
 const (
 	jsonSorted  jsonStyle = 1 + iota // Sorts the outermost list or dict.
-	jsonLiteral                      // Stores a number as a text if it would be spelled otherwise, as 1.50.
+	jsonLiteral                      // Stores a number as a string if its spelling would change, as in 1.50.
 )
 
 func fromJSON(data []byte, style jsonStyle) ([]byte, error) {
@@ -36,7 +36,7 @@ func fromJSON(data []byte, style jsonStyle) ([]byte, error) {
 	return nextFromJSON(tokens, style)
 }
 
-// nextFromJSON needs valid JSON.
+// nextFromJSON converts the next JSON value to a CBOR item. The JSON must be valid.
 func nextFromJSON(tokens *json.Decoder, style jsonStyle) ([]byte, error) {
 	token := must(tokens.Token())
 	switch it := token.(type) {
@@ -96,7 +96,8 @@ func numberItem(literal string, style jsonStyle) []byte {
 	return appendFloat(nil, x)
 }
 
-// spellFloat always gives a point or an exponent, so that no unmarshaler takes a float for an integer.
+// spellFloat formats a float. It always writes a point or an exponent, so that no unmarshaler mistakes it for
+// an integer.
 func spellFloat(x float64) string {
 	if size := math.Abs(x); size != 0 && (size < 1e-6 || size >= 1e21) {
 		return strconv.FormatFloat(x, 'e', -1, 64)
@@ -106,7 +107,8 @@ func spellFloat(x float64) string {
 	return strconv.FormatFloat(x, 'f', -1, 64)
 }
 
-// appendJSON converts an item. With bare, the texts that numberItem may have made become numbers again.
+// appendJSON appends a CBOR item as JSON. With bare, the strings that numberItem may have made become numbers
+// again.
 func appendJSON(out, item []byte, bare bool) (_ []byte, err error) {
 	if text, ok := textOf(item); ok {
 		if bare && jsonNumber.Match(text) && majorOf(numberItem(string(text), jsonLiteral)) == cborText {

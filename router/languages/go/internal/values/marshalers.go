@@ -1,10 +1,10 @@
 package values
 
-// Types that write and read themselves.
+// Encodes and decodes types that have their own marshaler or unmarshaler.
 //
 // The first release ignored MarshalJSON and MarshalText, and stored such a type by its kind. Those values
 // must read as they did, so the kind wins where an item fits both. A marshaler may also leave something out.
-// The encoder therefore reads its own item again, and takes the next form if the value does not come back.
+// The encoder therefore reads its own item again, and tries the next form if that gives a different value.
 
 import (
 	"bytes"
@@ -52,12 +52,13 @@ func formatsOf(t reflect.Type) (writes, reads formats) {
 	case bigFloatType:
 		return writes | viaGob, reads | viaGob
 	case rawJSONType:
-		return 0, reads // It stays bytes: only so does it come back with its spaces and escapes.
+		return 0, reads // It is stored as bytes, which preserves its spaces and escapes.
 	}
 	return writes, reads
 }
 
-// guarded turns a panic of the program's own method into an error. Many panic on a zero value.
+// guarded calls one of the program's own methods, and turns a panic into an error. Many marshalers panic on a
+// zero value.
 func guarded(call func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -135,7 +136,7 @@ func (e encodeState) byMarshaler(v reflect.Value, s *shape) (item []byte, err er
 		if format == viaKind {
 			item, err = e.byKind(nil, v, s)
 			if err == nil && s.isOpaque && len(item) == 1 {
-				continue // A reader takes the empty dict for a lost value.
+				continue // A reader would mistake the empty dict for a lost value.
 			}
 		} else if s.writes&format != 0 {
 			item, err = e.attempt(format, v, s)
@@ -153,7 +154,8 @@ func (e encodeState) byMarshaler(v reflect.Value, s *shape) (item []byte, err er
 	return nil, first
 }
 
-// attempt returns the item of one marshaler, if the value comes back from it.
+// attempt encodes a value with one of its marshalers. Unless that marshaler is trusted, it fails if the item
+// does not decode to the same value.
 func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte, error) {
 	data, err := writeVia(format, v)
 	if err != nil {
@@ -185,7 +187,7 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 				return e.byKind(nil, v, s) // The number may have another unit, and no reader could tell.
 			}
 			if isNull(item) && s.elem != nil && v.Kind() != reflect.Array && v.Len() == 0 {
-				return e.byKind(nil, v, s) // Null would come back as a nil map, which takes no entries.
+				return e.byKind(nil, v, s) // Null would come back as a nil map, which cannot be written to.
 			}
 		}
 		back, c := reflect.New(s.typ).Elem(), new(comparison)
@@ -193,7 +195,7 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 			continue
 		}
 		if c.alike(v, back) {
-			// The kind keeps 1 and 1.0 apart. It serves unless the marshaler renames the fields.
+			// Encoding by kind keeps 1 and 1.0 apart, so prefer it unless the marshaler renames the fields.
 			hasOwnNames := v.Kind() == reflect.Struct && format == viaJSON &&
 				(majorOf(item) != cborDict || s.knownKeys(item) < len(keysOf(item)))
 			if c.isRetyped && !e.earlier && !hasOwnNames {
@@ -221,11 +223,13 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 		"method keeps, tag the fields that may be lost `json:\"-\"`, or give it a method Equal", s.typ, name)
 }
 
-// trusts reports whether a marshaler needs no check. The first release used these, and programs rely on that.
+// trusts reports whether a marshaler needs no round-trip check. The first release used these marshalers, and
+// programs rely on that.
 func (e encodeState) trusts(format formats, s *shape) bool {
 	if format&(viaCBOR|viaBinary) == 0 {
 		return false
-	} else if e.earlier { // A key keeps its bytes. Records, dicts and lists are more often values.
+	} else if e.earlier {
+		// Keys must keep their bytes. Structs, maps and slices are more often values than keys.
 		kind := s.typ.Kind()
 		hasParts := kind == reflect.Struct && !s.isOpaque || kind == reflect.Map || kind == reflect.Slice
 		return format == viaCBOR || s.reads&format == 0 || s.typ == urlType || !hasParts
@@ -353,7 +357,8 @@ func keysOf(dict []byte) (keys []string) {
 	return keys
 }
 
-// throughJSON reads an item by UnmarshalJSON, and returns the value with what MarshalJSON makes of it.
+// throughJSON decodes an item with UnmarshalJSON. It returns the value, and the item that MarshalJSON
+// produces from that value.
 func (s *shape) throughJSON(item []byte) (v reflect.Value, again []byte, ok bool) {
 	if s.reads&s.writes&viaJSON == 0 {
 		return v, nil, false
@@ -377,8 +382,9 @@ func (s *shape) writesEmptyDict() bool {
 	return ok && again[0] == cborDict
 }
 
-// prefersJSON decides about a dict that the struct's fields could read, with the result byFields.
-// UnmarshalJSON wins if it knows more of the keys, or if it agrees and so can only add unexported fields.
+// prefersJSON reports whether to decode a dict with UnmarshalJSON, although the struct's fields could read it
+// and gave byFields. UnmarshalJSON wins if it knows more of the keys. It also wins if it gives the same
+// exported fields, since it can then only add unexported ones.
 func (s *shape) prefersJSON(dict []byte, byFields reflect.Value) bool {
 	v, again, ok := s.throughJSON(dict)
 	if !ok {

@@ -25,15 +25,16 @@ var (
 	cborTagType                 = reflect.TypeFor[cbor.Tag]()
 )
 
+// shape describes how values of one Go type are encoded and decoded.
 type shape struct {
 	typ           reflect.Type
-	writes, reads formats // The type's own methods.
+	writes, reads formats // The type's own marshalers and unmarshalers.
 	key, elem     *shape
 	isSet         bool
 
 	// The rest is for structs.
-	fields  []structField // These are stored.
-	dropped []structField // These are not, so they must be blank.
+	fields  []structField // The fields that are stored.
+	dropped []structField // The fields that are not stored, and so must be blank.
 	byName  map[string]int
 	toArray bool
 	// Only a marshaler can see the contents. The first release stored such a value as an empty dict.
@@ -42,11 +43,12 @@ type shape struct {
 
 type structField struct {
 	*shape
-	name, path                    string // As stored, and in Go.
+	name, path                    string // The stored name, and the field's path in Go.
 	index                         []int
 	isTagged, omitEmpty, omitZero bool
-	isWrapped                     bool  // An embedded opaque type, such as time.Time. It goes by its name.
-	loss                          error // Why the field is dropped.
+	// An embedded opaque type, such as time.Time. It is stored under its name.
+	isWrapped bool
+	loss      error // Why the field is dropped.
 }
 
 var shapes sync.Map
@@ -59,7 +61,7 @@ func shapeOf(t reflect.Type) *shape {
 	return s.(*shape)
 }
 
-// analysis has the shapes that are under way, since a type may contain itself.
+// analysis holds the shapes that are being built, since a type may contain itself.
 type analysis map[reflect.Type]*shape
 
 func (a analysis) shape(t reflect.Type) *shape {
@@ -68,7 +70,7 @@ func (a analysis) shape(t reflect.Type) *shape {
 	}
 	s := &shape{typ: t}
 	a[t] = s
-	if t != timeType { // Its methods would give a text, and no date.
+	if t != timeType { // The methods of time.Time would give a plain string, not a tagged date.
 		s.writes, s.reads = formatsOf(t)
 	}
 	switch t.Kind() {
@@ -96,8 +98,8 @@ func isOpaque(t reflect.Type, fields, dropped []structField) bool {
 		!slices.ContainsFunc(fields, func(f structField) bool { return !f.isWrapped })
 }
 
-// fieldsOf follows the rules of encoding/json: of the fields with one name the outermost wins, then the
-// tagged one, and otherwise none.
+// fieldsOf returns the stored and the dropped fields of a struct. It follows encoding/json: among fields with
+// the same name, the outermost wins, then the tagged one, and otherwise none.
 func fieldsOf(t reflect.Type) (fields, dropped []structField) {
 	all := listFields([]reflect.Type{t})
 	for at, f := range all {
@@ -141,7 +143,7 @@ func listFields(types []reflect.Type) (all []structField) {
 		switch {
 		case tag == "-" || !declared.IsExported() && isBookkeeping(t, declared):
 			continue
-		case t == userinfoType: // A URL that its text would change is stored by its fields.
+		case t == userinfoType: // A URL that would change in its text form is stored by its fields.
 		case !declared.IsExported() && !isEmbedded:
 			f.loss = errUnexported
 		case !isEmbedded || options[0] != "":
@@ -188,7 +190,8 @@ func isBookkeeping(of reflect.Type, f reflect.StructField) bool {
 	return f.Name == "_" || isLock(of) || isLock(f.Type)
 }
 
-// in returns the field of a struct. It is invalid behind an embedded pointer that is nil.
+// in returns this field's value in the struct v. The result is invalid if the field is behind a nil embedded
+// pointer.
 func (f *structField) in(v reflect.Value) reflect.Value {
 	for _, at := range f.index {
 		if v = reflect.Indirect(v); !v.IsValid() {
@@ -199,7 +202,7 @@ func (f *structField) in(v reflect.Value) reflect.Value {
 	return v
 }
 
-// fieldAt returns a field with all rights, even if it is unexported.
+// fieldAt returns a struct field that can be read and set, even if it is unexported.
 func fieldAt(v reflect.Value, at int) reflect.Value {
 	f := v.Field(at)
 	if f.CanInterface() {

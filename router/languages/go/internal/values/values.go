@@ -8,7 +8,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// membersMax is more than any message has room for.
+// membersMax is the decoder's limit on the length of a list or dict. No message has room for that many
+// members.
 const membersMax = 2 << 20
 
 var (
@@ -28,8 +29,8 @@ func must[T any](it T, err error) T {
 	return it
 }
 
-// Encode gives equal values the same bytes. With earlier, a value keeps the form in which the first release
-// of this client stored it, if that form holds all of the value.
+// Encode returns the CBOR of a value. Equal values get the same bytes. With earlier, a value keeps the form
+// in which the first release of this client stored it, if that form holds all of the value.
 func Encode(value any, earlier bool) ([]byte, error) {
 	return encodeState{earlier: earlier}.dynamic(make([]byte, 0, 64), reflect.ValueOf(value))
 }
@@ -43,7 +44,7 @@ type partError struct {
 func (e *partError) Error() string { return fmt.Sprintf("%.120s: %v", e.path, e.cause) }
 func (e *partError) Unwrap() error { return e.cause }
 
-// inPart puts a step in front of the error's path.
+// inPart prepends a step, such as ".Price" or "[0]", to the error's path.
 func inPart(err error, format string, step any) error {
 	if inner, ok := err.(*partError); ok {
 		return &partError{fmt.Sprintf(format, step) + inner.path, inner.cause}

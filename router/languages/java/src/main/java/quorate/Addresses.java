@@ -15,10 +15,16 @@ import java.util.stream.Stream;
 
 /** Resolves the URL's host names, and tries their addresses in rounds of a random order. Runs on the loop. */
 final class Addresses {
-    /** A balancer may send a check to the silent node, and grants leave time for only a few rounds. */
+    /**
+     * The number of parallel health checks through a load balancer. It may send a check to the silent node,
+     * and the grants expire after only a few rounds of checks.
+     */
     private static final int BALANCER_CHECKS = 4;
 
-    /** {@code name} is HOST:PORT as in the URL. Without an {@code ip}, gRPC resolves it, or says why not. */
+    /**
+     * {@code name} is HOST:PORT as in the URL. If {@code ip} is null, gRPC resolves the name, or reports why
+     * it cannot.
+     */
     record Address(String name, InetAddress ip) {
         String host() { return name.substring(0, name.lastIndexOf(':')); }
 
@@ -31,19 +37,27 @@ final class Addresses {
         }
     }
 
-    /** Later lookups get less time, since grants may be at stake, and the previous result is at hand. */
+    /**
+     * DNS timeouts. Later lookups get less time, since grants may expire and the previous result is
+     * available.
+     */
     private static final Duration FIRST_LOOKUP = Duration.ofSeconds(5), LATER_LOOKUP = Duration.ofMillis(500);
 
     private final Link link;
-    /** The latest result for each name. */
+    /** The latest resolved addresses of each name. */
     private final Map<String, List<Address>> known = new HashMap<>();
-    /** At most one for each name, so a silent name server cannot use up the threads. */
+    /**
+     * The latest lookup of each name. Only one runs at a time, so a silent DNS server cannot use up the
+     * threads.
+     */
     private final Map<String, CompletableFuture<?>> lookups = new HashMap<>();
     private final Queue<Address> round = new ArrayDeque<>();
-    /** Where the previous session broke. */
+    /** The address at which the previous connection broke. Each round tries it last. */
     private Address suspect;
     private int rounds;
-    /** The attempt that the alarm has chosen comes before the first round. */
+    /**
+     * Whether the first round has begun. An attempt at the node that the alarm has chosen comes before it.
+     */
     private boolean hasBegun;
 
     Addresses(Link link) {
@@ -51,7 +65,7 @@ final class Addresses {
         for (String name : link.endpoints.names()) known.put(name, List.of(new Address(name, null)));
     }
 
-    /** The address for the next attempt. */
+    /** Returns the address for the next connection attempt. */
     CompletableFuture<Address> next() {
         if (!round.isEmpty()) return CompletableFuture.completedFuture(round.remove());
         return resolve().thenApply(all -> {
@@ -83,7 +97,10 @@ final class Addresses {
 
     int count() { return all().size(); }
 
-    /** All other addresses, or else this one several times, since it may be a balancer's. */
+    /**
+     * Returns all addresses except this one. A single address may be a load balancer, so it is returned
+     * several times instead.
+     */
     CompletableFuture<List<Address>> besides(Address own) {
         return resolve().thenApply(all -> {
             if (all.size() == 1) return Collections.nCopies(BALANCER_CHECKS, all.get(0));
@@ -94,7 +111,7 @@ final class Addresses {
 
     /** The address to try after this one. */
     Address after(Address address) {
-        resolve(); // For the next time.
+        resolve(); // Refreshes the addresses in the background, for the next call.
         var all = all();
         return all.get((all.indexOf(address) + 1) % all.size());
     }

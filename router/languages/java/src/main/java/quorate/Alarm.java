@@ -10,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 /**
  * Moves the session away from a node that is frozen or cut off. Runs on the loop.
  *
- * <p>A move fails the writes in flight. So the session stays until another node has said that it serves.
+ * <p>A move fails the writes in flight. So the session stays until another node has passed a health check.
  */
 final class Alarm {
     private static final String CHECK = "/grpc.health.v1.Health/Check";
@@ -20,16 +20,16 @@ final class Alarm {
 
     private final Link link;
     private final long timeout, usualDelay;
-    /** For how long a ping may go without a sound promise. */
+    /** How long a ping may wait for a healthy answer, in microseconds. */
     private long delay;
     private long rangAt;
-    /** Null while all pings have their sound promises. */
+    /** The wait for an unanswered ping; null while all pings have healthy answers. */
     private Wait wait;
 
     Alarm(Link link) {
         this.link = link;
         timeout = Clock.micros(link.timeout);
-        // It grows with a long timeout, so that a program can put up with a node that is only busy.
+        // The delay grows with the session timeout, so that a program can tolerate a node that is only busy.
         delay = usualDelay = Math.max(Math.max(1_000_000, timeout / 10), Math.min(2_000_000, timeout / 5));
     }
 
@@ -39,7 +39,7 @@ final class Alarm {
         wait = new Wait(attachment, clock);
     }
 
-    /** A promise without trouble has answered the ping of that time. */
+    /** Handles a healthy answer to the ping that was sent at that time. */
     void answered(long clock) {
         if (wait != null && clock >= wait.pingedAt) stop();
     }
@@ -51,12 +51,15 @@ final class Alarm {
         wait = null;
     }
 
-    /** The wait for one ping's promise, and the searches for a better node meanwhile. */
+    /** The wait for one ping's answer, and the searches for a better node meanwhile. */
     private final class Wait {
         final long pingedAt;
         final Future<?> timer;
         private final Attachment attachment;
-        /** It counts steps rather than read the clock, so that a pause of the program rings no alarm. */
+        /**
+         * The time until the alarm rings. Timer steps count it down instead of the clock, so that a pause of
+         * the program rings no alarm.
+         */
         private long left = delay;
         private int searches;
         /** The connections that are being checked. */
@@ -79,7 +82,10 @@ final class Alarm {
                 .whenCompleteAsync((none, error) -> left = STEP_MICROS << Math.min(3, searches++), link.loop);
         }
 
-        /** Ends once the node has answered or failed. */
+        /**
+         * Checks a node's health, and moves there if it is serving. The future completes once the node has
+         * answered or failed.
+         */
         private CompletableFuture<Void> check(Addresses.Address address) {
             return link.dial(address).thenComposeAsync(connection -> {
                 var checked = new CompletableFuture<Void>();

@@ -13,9 +13,15 @@ import java.util.function.Consumer;
 
 /** A session at one node or proxy, on a connection of its own: its pings and streams. Runs on the loop. */
 final class Attachment {
-    /** A balancer that picks one of two nodes at random passes them once in 256 times. */
+    /**
+     * The number of test calls. A load balancer that picks one of two nodes at random passes all of them only
+     * once in 256 times.
+     */
     private static final int PROBES = 8;
-    /** As in Go. gRPC would wait for ever at a port that takes the connection and stays silent. */
+    /**
+     * The connect timeout, as in Go. Without it, gRPC would wait forever at a port that accepts the
+     * connection and stays silent.
+     */
     private static final Duration CONNECT_TIME = Duration.ofSeconds(20);
     private static final String OPEN = "/quorate.v1.SessionService/Open";
     private static final String BATCH = "/quorate.v1.SessionService/Batch";
@@ -35,20 +41,20 @@ final class Attachment {
     private Batch batch;
     private Future<?> tokenCheck = CompletableFuture.completedFuture(null);
     private long until;
-    /** Once it is over, all that its pings and its batch still deliver is ignored. */
+    /** Whether the attachment has ended. Later messages on its ping and batch streams are ignored. */
     boolean isOver;
-    /** Null until the service has answered. */
+    /** The session's id at this service; null until the service has answered. */
     String id;
-    /** Whether it has become ready for calls. */
+    /** Whether the attachment has become ready for calls. */
     boolean isOpen;
-    /** Whether it only waits for its last results, because the node stops or the session must move. */
+    /** Whether only the last results are awaited, because the node shuts down or the session must move. */
     private boolean isLeaving;
-    /** Whether the pings ask the node to say when a move fails no call. */
+    /** Whether pings ask the node to signal when the session can move without failing a call. */
     private boolean wantsToLeave;
     private int probes;
     private Quorate.State state;
 
-    /** The service has {@code patience} to answer. */
+    /** Opens the session, or takes it over. The service must answer within {@code patience}. */
     Attachment(Session session, Endpoints.Connection connection, Duration patience) {
         this.session = session;
         this.connection = connection;
@@ -66,7 +72,7 @@ final class Attachment {
         greeting.get(0).addAll(clock(Clock.now()));
         greeting.forEach(message -> pings.sendMessage(message.bytes()));
         until = Clock.deadline(patience);
-        // The ticks are too coarse while grants run out.
+        // The periodic check is too coarse for a takeover, during which grants are expiring.
         if (session.isMoving) link.unless(opened, patience, () -> fail("no answer in time"));
         long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
         ticker = link.loop.scheduleWithFixedDelay(
@@ -78,7 +84,7 @@ final class Attachment {
     /** Whether new calls and listings may begin here. */
     boolean isUsable() { return isOpen && !isOver && !isLeaving; }
 
-    /** Begins a gRPC call. {@code end} gets null if it ends well. */
+    /** Begins a gRPC call. {@code end} gets the call's error, or null if it succeeds. */
     ClientCall<byte[], byte[]> stream(Endpoints.Connection carrier, String path, int window,
         Consumer<Fields> each, Consumer<QuorateException> end) {
         var connected = new CompletableFuture<Void>();
@@ -114,7 +120,7 @@ final class Attachment {
         checkToken();
     }
 
-    /** Moves to a new token in order. */
+    /** Moves the session gracefully to a new connection if the token in the token file has changed. */
     private void checkToken() {
         if (!link.endpoints.hasTokenFile() || !session.isMovable || !tokenCheck.isDone()) return;
         tokenCheck = CompletableFuture.runAsync(() -> {
@@ -138,6 +144,9 @@ final class Attachment {
         pings.sendMessage(ping.bytes());
     }
 
+    /**
+     * Handles a promise: the answer to a ping, which says until when the session and its grants are valid.
+     */
     private void promised(Fields in) {
         long time = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
         // Connecting may have used up most of the first promise.
@@ -218,18 +227,24 @@ final class Attachment {
             () -> fail("the node is stopping"));
     }
 
-    /** New streams reach another node, or their token is revoked. The batch may still deliver its results. */
+    /**
+     * Handles a refused stream: it has reached another node, or its token is revoked. A movable session
+     * leaves gracefully, since the batch stream may still deliver its results.
+     */
     void refused(QuorateException error) {
         if (session.isMovable && isUsable()) askToLeave();
         else broke(error);
     }
 
-    /** Whether the service has refused a call since it does not have its session. */
+    /** Whether the service has refused a call because it does not know the call's session. */
     static boolean isUnknown(QuorateException error) {
         return error instanceof SessionLostException && error.retry == Retry.SAFE;
     }
 
-    /** A stream has failed. If the node is leaving, results may still be on their way in the batch. */
+    /**
+     * Handles a failed stream. Does nothing if the node is leaving, since results may still arrive on the
+     * batch stream.
+     */
     void broke(QuorateException error) {
         if (isOver || isLeaving) return;
         var why = error == null ? unavailable("the session has ended") : error;
@@ -237,13 +252,13 @@ final class Attachment {
             String text = "a balancer at " + connection.address() + " spreads the calls of a session over "
                 + "several nodes. Let it hash the header " + Streams.AFFINITY.name() + " or balance "
                 + "connections, or list the nodes in the URL";
-            // If it has worked before, its hash only moves while nodes return.
+            // If the balancer has worked before, its hashing is only shifting while nodes come back.
             why = link.hasConnected() ? unavailable(text) : QuorateException.invalid(text);
         }
         fail(why);
     }
 
-    /** Gives the connection up. */
+    /** Abandons the connection for this reason. */
     void fail(String why) { fail(unavailable(why)); }
 
     private void fail(QuorateException why) {
@@ -281,7 +296,8 @@ final class Attachment {
     }
 
     private void endFeeds() {
-        // gRPC may withhold the end of such a call behind responses that can no longer be asked for.
+        // End the feeds here: gRPC may hold back the end of a stream behind responses that nobody can request
+        // any more.
         Link.drain(feeds, feed -> feed.end(
             link.state == Quorate.State.CLOSED ? Link.closed() : unavailable("the session has ended")));
         carriers.closeUnused();

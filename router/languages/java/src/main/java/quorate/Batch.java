@@ -11,18 +11,23 @@ import java.util.Set;
 final class Batch {
     static final int MESSAGE_BYTES = 2 << 20;
     private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
-    /** gRPC keeps what it cannot send yet in direct memory, of which a process may have only 10 MB. */
+    /**
+     * The limit on unsent bytes. gRPC buffers them in direct memory, of which a process may have only 10 MB.
+     */
     private static final int UNSENT_BYTES = 2 << 20;
-    /** Longer than a failover. Calls are held back only while others move. */
+    /**
+     * How long back-pressure holds calls back while no call in flight is answered. After that, the client
+     * rejects them. It is longer than a failover.
+     */
     private static final long STALL_MICROS = 5_000_000;
 
     private final Session session;
     private final long apiVersion;
-    /** The calls without a result, and those that the node has returned, in the order of sending. */
+    /** The calls that have no result yet, or that a leaving node has handed back, in the order of sending. */
     private final Map<Long, Call> sent = new LinkedHashMap<>();
     private final ClientCall<byte[], byte[]> batch;
     private long lastId, weight, taking, unsent;
-    /** The time since a call in {@code weight} was answered, or that was low. */
+    /** The time since a call that counts in {@code weight} was answered, or since {@code weight} was low. */
     private long stalled;
     private boolean isHalfClosed;
 
@@ -32,7 +37,10 @@ final class Batch {
         this.apiVersion = apiVersion;
     }
 
-    /** It counts ticks rather than read the clock, so that a pause of the program is no stall. */
+    /**
+     * Measures how long the calls in flight have gone unanswered. It counts ticks instead of reading the
+     * clock, so that a pause of the program does not count as a stall.
+     */
     void tick(long period) {
         stalled = weight > UNDER_WAY_BYTES / 2 ? stalled + period : 0;
         if (stalled > STALL_MICROS) session.link.flushSoon();

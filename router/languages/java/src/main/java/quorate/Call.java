@@ -11,14 +11,14 @@ import java.util.function.Consumer;
 /** A call on the batch stream. Once it is started, only the link's loop changes it. */
 final class Call implements Order.Entrant {
     private static final int OVERHEAD_BYTES = 2048;
-    /** Ends with the error, or with null if there are responses. */
+    /** Completes with the call's error, or with null if it succeeds. */
     final CompletableFuture<QuorateException> outcome = new CompletableFuture<>();
-    /** Those of all parts. Read as one message, they have their lists joined. */
+    /** The concatenated responses of all parts. Parsing them as one message joins their lists. */
     final ByteArrayOutputStream responses = new ByteArrayOutputStream();
     final Request request;
-    /** Whether it goes on when its caller gives up. */
+    /** Whether the call continues when its caller gives up. */
     final boolean outlives;
-    /** Whether a callback has made it. */
+    /** Whether the call was made from a callback. */
     final boolean isNested = Threads.isInCallback();
     private final long thread = Thread.currentThread().getId();
     private final Link link;
@@ -30,11 +30,11 @@ final class Call implements Order.Entrant {
     private byte[] rewritten;
     private final Set<ByteBuffer> tried = new HashSet<>();
     Session session;
-    /** Null once that has ended. */
+    /** The batch stream that carries the call; null once that stream has ended. */
     Batch batch;
-    /** 0 unless a part is under way, or was when its batch ended. */
+    /** The call's id in its batch; 0 unless a part is in flight, or was in flight when the batch ended. */
     long id;
-    /** Whether it ends grants, and an attempt without a result may have done so already. */
+    /** Whether the call ends grants, and an earlier attempt without a result may have ended them already. */
     private boolean isInDoubt;
     private boolean isFinished;
 
@@ -50,7 +50,10 @@ final class Call implements Order.Entrant {
 
     int weight() { return bytes().length + OVERHEAD_BYTES; }
 
-    /** Such calls are weighed apart, or they would hold back the call that wakes them. */
+    /**
+     * Whether the call waits for another call. Such calls have their own back-pressure limit, so that they
+     * cannot hold back the call that wakes them.
+     */
     boolean waits() { return request.waits && !isTransaction && request.session == null; }
 
     private static boolean isTooLarge(byte[] data) {
@@ -120,7 +123,7 @@ final class Call implements Order.Entrant {
         }
     }
 
-    /** The outcome will be this reason, unless it is too late. */
+    /** Withdraws the call. It then fails with this reason, unless it is too late to withdraw it. */
     void giveUp(QuorateException reason) {
         link.loop.execute(() -> {
             if (outcome.isDone() || givenUp != null) return;
@@ -134,7 +137,7 @@ final class Call implements Order.Entrant {
                 if (batch != null) {
                     batch.giveUp(id);
                 } else if (request.mode == Request.Mode.TAKE && !mayBeSent()) {
-                    finish(unknown("its node has failed")); // No takeover would tell more.
+                    finish(unknown("its node has failed")); // A takeover would not reveal the outcome either.
                     return;
                 }
             }
@@ -168,7 +171,7 @@ final class Call implements Order.Entrant {
         } else if (error == null && givenUp == null && part + 1 < parts.size()) {
             part++;
             link.submit(this);
-        } else if (error == null && givenUp == null && response.length == 0 // False is an absent field.
+        } else if (error == null && givenUp == null && response.length == 0 // Protobuf omits false.
             && !request.comparisons.isEmpty() && !request.comparisons.get(0).isFirst()) {
             search(request.comparisons.get(0), this::retry);
         } else {
@@ -181,22 +184,28 @@ final class Call implements Order.Entrant {
             || Fields.parse(response, null).list(Wire.RESULT, Codec.BOOL).contains(false);
     }
 
-    /** A node that leaves has returned it, without any effect. It keeps its place for the next node. */
+    /**
+     * Handles a call that a leaving node has handed back without running it. It keeps its place for the next
+     * node.
+     */
     void returned() {
         id = 0;
         if (givenUp != null) withdrawn();
     }
 
-    /** Its batch has ended. */
+    /** Handles the end of the call's batch stream. */
     void cutOff() {
         batch = null;
         if (id != 0 && request.receiver != null) request.receiver.isReceiving = true;
     }
 
-    /** Whether the next node gets it, if the session moves now. */
+    /** Whether the call may be sent to the next node, if the session moves now. */
     boolean mayBeSent() { return id == 0 || request.isHarmless || request.repeat != Request.Repeat.NEVER; }
 
-    /** Decides about a call that was cut off. Returns true if it is to be sent again, or else ends it. */
+    /**
+     * Decides about a call that was cut off. Returns true if it must be sent again. Otherwise finishes it and
+     * returns false.
+     */
     boolean settle(boolean hasMoved, QuorateException why) {
         if (isFinished) return false;
         boolean isSafe = hasMoved ? mayBeSent() : id == 0 || request.isHarmless && givenUp == null;
@@ -212,7 +221,7 @@ final class Call implements Order.Entrant {
         finish(givenUp);
     }
 
-    /** The session of its grants ended before it was sent, or sent again. */
+    /** Finishes a call whose grants lost their session before the call was sent, or sent again. */
     void orphaned() {
         if (isInDoubt) finish(unknown("the session is lost"));
         else finish(request.isFalseIfLost ? null : new SessionLostException("the grant is lost", Retry.SAFE));

@@ -9,8 +9,8 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Chooses the connection that carries each listing and watch of a session. Runs on the loop.
  *
- * <p>A balancer may keep serving the pings on a connection that takes no new streams. These then get a new
- * connection, with the current TLS files. Another address is the last resort, because the session must
+ * <p>A balancer may keep serving the pings on a connection that accepts no new streams. New streams then get
+ * a new connection, with the current TLS files. Another address is the last resort, because the session must
  * move or end if that address leads to another node.
  */
 final class Carriers {
@@ -20,7 +20,7 @@ final class Carriers {
     private static final int FAILURES_MAX = 5;
 
     private final Attachment attachment;
-    /** The open channels, except that of the pings. */
+    /** The open channels, except the channel of the pings. */
     private final List<ManagedChannel> added = new ArrayList<>();
     private Endpoints.Connection current;
     private Addresses.Address address;
@@ -38,7 +38,7 @@ final class Carriers {
 
     /** Opens the feed's stream, or lets it wait for a new connection. */
     void open(Feed feed) {
-        // If it is idle, gRPC would reconnect by itself, but with the old certificate.
+        // gRPC would reconnect an idle channel by itself, but with the old certificate.
         boolean isStale = hasFailed || current.channel().getState(false) == ConnectivityState.IDLE;
         var link = attachment.link;
         if (isStale && !isDialing && link.endpoints.isDirect && Clock.now() >= redialAt) redial();
@@ -60,7 +60,7 @@ final class Carriers {
         isDialing = false;
         redialAt = Clock.now() + REDIAL_MICROS;
         hasFailed = error != null;
-        if (hasFailed) { // The files may be half renewed, and the old certificate may still work.
+        if (hasFailed) { // The TLS files may be only partly renewed, and the old certificate may still work.
             fault = error.getCause().toString();
         } else {
             current = next;

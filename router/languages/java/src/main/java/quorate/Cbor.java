@@ -30,10 +30,16 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
         return new Cbor(data, start, size == OPEN ? end + 1 : end, number, parts);
     }
 
-    /** Bytes that are the same for two values that differ only in their encoding, or in the order of keys. */
+    /**
+     * Returns canonical bytes, which are equal for values that differ only in encoding or in the order of
+     * keys.
+     */
     static byte[] normal(byte[] data) { return at(data, 0).stored(true); }
 
-    /** Whether it has a number with tag 4, which Jackson writes for a BigDecimal and Python does not read. */
+    /**
+     * Whether the data has a decimal fraction (tag 4), which Jackson writes for a BigDecimal and Python does
+     * not read.
+     */
     static boolean hasFraction(byte[] data) {
         for (int at = 0; at + 1 < data.length; at++) {
             if (data[at] == (byte) 0xc4 && data[at + 1] == (byte) 0x82) return at(data, 0).hasFraction();
@@ -47,7 +53,7 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
 
     private int kind() { return (data[start] & 0xff) >> 5; }
 
-    /** The parts of a dict by their keys, or those of a list in the order of Python's sets. */
+    /** Returns the parts in sorted order: a dict's by key, and a list's as Python sorts a stored set. */
     List<Cbor> sorted() {
         record Ranked(byte[] rank, List<Cbor> parts) {}
         int step = kind() == DICT ? 2 : 1;
@@ -61,7 +67,10 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
         return sorted;
     }
 
-    /** Integers come first, then texts by code point, then all else by its stored bytes. */
+    /**
+     * Returns the item's sort key. Integers come first, then texts by code point, then all else by its stored
+     * bytes.
+     */
     private byte[] rank() {
         var out = new ByteArrayOutputStream();
         out.write(kind() <= NEGATIVE ? 0 : kind() == TEXT ? 1 : 2);
@@ -77,7 +86,9 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
         return out.toByteArray();
     }
 
-    /** The form that the service stores: definite lengths, the shortest numbers, and Python's dates. */
+    /**
+     * Encodes the item as the service stores it: definite lengths, the shortest numbers, and Python's dates.
+     */
     private byte[] stored(boolean sortsKeys) {
         var out = new ByteArrayOutputStream();
         int first = data[start] & 0xff;

@@ -25,7 +25,8 @@ final class Channels {
     static final String UNIX = "unix:";
 
     static {
-        // gRPC finds these in META-INF/services, where the jars of a shaded program overwrite each other.
+        // Register these providers explicitly. gRPC looks for them in META-INF/services, where the jars of a
+        // shaded program overwrite each other.
         try {
             var resolver = Class.forName("io.grpc.internal.DnsNameResolverProvider").getConstructor();
             var picker = Class.forName("io.grpc.internal.PickFirstLoadBalancerProvider").getConstructor();
@@ -51,14 +52,17 @@ final class Channels {
         network = isUnix ? new EpollEventLoopGroup(1, factory) : new NioEventLoopGroup(1, factory);
     }
 
-    /** With a {@code keepAlive}, gRPC checks a connection that has been quiet for so long. */
+    /**
+     * Opens a channel. Unless {@code keepAlive} is null, gRPC pings a connection that has been quiet for that
+     * long.
+     */
     ManagedChannel open(Addresses.Address address, ChannelCredentials credentials, Duration keepAlive) {
         NettyChannelBuilder builder;
         if (isUnix) {
             var socket = new DomainSocketAddress(Path.of(address.name().substring(UNIX.length())).toFile());
             builder = NettyChannelBuilder.forAddress(socket, credentials).overrideAuthority("localhost")
                 .channelType(EpollDomainSocketChannel.class, DomainSocketAddress.class)
-                .withOption(ChannelOption.SO_KEEPALIVE, null); // Netty would warn of it.
+                .withOption(ChannelOption.SO_KEEPALIVE, null); // Netty warns about this option.
         } else if (address.ip() == null) {
             builder = NettyChannelBuilder.forTarget(address.name(), credentials)
                 .channelType(NioSocketChannel.class);
@@ -75,10 +79,16 @@ final class Channels {
             .proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE).build();
     }
 
-    /** Netty gives up its thread after an error, such as a lack of heap, or if it could not start it. */
+    /**
+     * Whether Netty has lost its thread, as it does after an error such as a lack of heap, or if it could not
+     * start the thread.
+     */
     boolean isBroken() { return network.isShuttingDown(); }
 
-    /** It waits, since Netty then runs a thread for a second that would keep a program from ending. */
+    /**
+     * Shuts Netty down after a delay. The shutdown runs a thread for a second, which would keep a program
+     * from exiting.
+     */
     void close() {
         threads.loop.schedule(() -> network.shutdownGracefully(0, 1, TimeUnit.SECONDS), 1, TimeUnit.SECONDS);
     }

@@ -15,7 +15,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
 
-/** The process {@code quorate proxy --child}. It ends by itself after this program, when its stdin closes. */
+/**
+ * The process {@code quorate proxy --child}. It exits when its stdin closes, and so also when this program
+ * exits.
+ */
 final class Child {
     private static final String READY = "ready: ";
     private static final int START_SECONDS = 60, END_SECONDS = 5, KEPT_CHARS = 2000;
@@ -35,7 +38,7 @@ final class Child {
         environment.remove("QUORATE_PROXY_SECRET_FILE");
         environment.putAll(Map.of("QUORATE_URL", url, "QUORATE_PROXY_SECRET", secret));
         var file = Pattern.compile("(?<=[?&])token_file=([^&]+)&?").matcher(url);
-        if (file.find()) { // The proxy takes it only as a variable.
+        if (file.find()) { // The proxy accepts token_file only as an environment variable.
             environment.remove("QUORATE_TOKEN");
             environment.put("QUORATE_TOKEN_FILE", Endpoints.decoded(file.group(1)));
             environment.put("QUORATE_URL", file.replaceFirst("").replaceFirst("[?&]$", ""));
@@ -46,10 +49,13 @@ final class Child {
         }
     }
 
-    /** No session could be opened at the process, so it may be frozen. The next one gets another. */
+    /**
+     * Makes the next attempt start a new process. No session could be opened at this one, so it may be
+     * frozen.
+     */
     void distrust() { address = null; }
 
-    /** Starts the process unless it runs. */
+    /** Returns the proxy's address. Starts the process first, unless it is running. */
     String address() {
         String known = address;
         if (known != null && process.isAlive()) return known;
@@ -75,7 +81,7 @@ final class Child {
         return task;
     }
 
-    /** Returns null if the process has said nothing by then. */
+    /** Waits for output of the process. Returns null if there is none in time. */
     private static String await(Future<String> text, int seconds) {
         try {
             return text.get(seconds, TimeUnit.SECONDS);
@@ -102,7 +108,7 @@ final class Child {
         try {
             process.getOutputStream().close();
             if (process.waitFor(seconds, TimeUnit.SECONDS)) return true;
-            process.descendants().forEach(ProcessHandle::destroyForcibly); // It may be a script.
+            process.descendants().forEach(ProcessHandle::destroyForcibly); // It may be a wrapper script.
             process.toHandle().destroyForcibly();
             return process.waitFor(END_SECONDS, TimeUnit.SECONDS);
         } catch (IOException | InterruptedException error) {

@@ -8,8 +8,8 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * The grants that a session takes along to another node. That node releases all others, so a missing claim
- * would give a lock two holders.
+ * The grants that a session claims when it moves to another node. That node releases all others, so a missing
+ * claim would give a lock two holders.
  *
  * <p>The program's threads move a grant from {@code undecoded} to the session's grants, and from there to
  * {@code endings}. They add it to the next place first, and the loop reads the places in the same order.
@@ -45,7 +45,7 @@ final class Claims {
 
     void decoded(long number) { undecoded.remove(number); }
 
-    /** The messages of a takeover. The first also names the grants that need promises. */
+    /** Returns the messages of a takeover. The first one also lists the grants to renew. */
     List<Fields> messages() {
         var claims = new LinkedHashMap<Long, Fields>();
         undecoded.values().removeIf(grant -> Clock.now() >= grant.until);

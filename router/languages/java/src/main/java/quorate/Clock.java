@@ -8,10 +8,12 @@ import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The clock of leases, in microseconds. It must go on while the host is suspended, and nanoTime does not.
+ * The clock of leases, in microseconds. It must keep running while the host is suspended, and nanoTime does
+ * not.
  *
- * <p>After a suspend the wall clock is ahead of nanoTime, but so it is after someone has set it. On Linux the
- * uptime tells these apart: it counts only the suspend. Elsewhere each leap forward counts as one.
+ * <p>The wall clock gets ahead of nanoTime after a suspend, but also when it is set forward. On Linux the
+ * uptime tells these cases apart, since it counts only the suspend. Elsewhere each leap forward counts as a
+ * suspend.
  */
 final class Clock {
     /** The resolution of the uptime. */
@@ -28,7 +30,7 @@ final class Clock {
         return awake() + slept;
     }
 
-    /** Small enough to be added to the clock. */
+    /** Converts to microseconds, capped so that adding the result to the clock cannot overflow. */
     static long micros(Duration time) { return Math.min(TimeUnit.MICROSECONDS.convert(time), 1L << 52); }
 
     /** The deadline of a timeout; null means no timeout. */
@@ -44,7 +46,10 @@ final class Clock {
         lead = ahead; // Last, so that no thread skips this method and reads the old value of slept.
     }
 
-    /** Negative if it cannot be read. Unlike a channel, this stream also serves an interrupted thread. */
+    /**
+     * Returns the host's uptime in microseconds, or -1 if it cannot be read. It uses a stream because a file
+     * channel would fail on an interrupted thread.
+     */
     private static long uptime() {
         try (var file = new FileInputStream("/proc/uptime")) {
             String seconds = new String(file.readNBytes(64), US_ASCII).split(" ")[0];

@@ -17,23 +17,25 @@ import java.util.stream.Stream;
  * value. A transaction cannot be tried twice, so it reads them first.
  *
  * @param path leads to the value's field in the request
- * @param key that of the candidates; null if the primitive has none
+ * @param key the key whose values are the candidates; null if the primitive has no keys
  * @param isFirst whether the candidates are read before the request is sent
  */
 record Comparison(
     Request.Target target, Reader reader, byte[] key, Codec<?> codec, byte[] expected, List<Place> path,
     boolean isFirst
 ) {
-    /** The method that returns the candidates, and the field of its read level. */
+    /** The method that returns the candidates, and the field number of its read level. */
     record Reader(String path, int level, boolean lists) {}
 
-    /** One of the fields with that number. */
+    /**
+     * One occurrence of a field in a message: its number, and its index among the fields with that number.
+     */
     record Place(int number, int index) {}
 
     private static final int READER_KEY = 2;
     private static final Pattern DATE = Pattern.compile("\\d{4}-\\d\\d-\\d\\dT");
 
-    /** The same in a step of a transaction. */
+    /** Returns this comparison with its path adjusted to the transaction's step at this index. */
     Comparison inStep(int index) {
         var outer = Stream.of(new Place(Wire.STEPS, index), new Place(Wire.CALL_REQUEST, 0));
         var whole = Stream.concat(outer, path.stream()).toList();
@@ -51,7 +53,10 @@ record Comparison(
         return fields.bytes();
     }
 
-    /** Ends with a stored form that was not tried yet, or with null. Cancelling it ends the search. */
+    /**
+     * Searches for a stored form of the value that was not tried yet. The future gets null if there is none.
+     * Cancelling it ends the search.
+     */
     CompletableFuture<byte[]> find(Set<ByteBuffer> tried) {
         var chores = target.link().threads.chores;
         var found = new CompletableFuture<byte[]>();
@@ -74,12 +79,15 @@ record Comparison(
     }
 
     static boolean hasOneForm(Object value) {
-        if (value instanceof String text) return !DATE.matcher(text).lookingAt(); // It may have had a tag.
+        if (value instanceof String text) return !DATE.matcher(text).lookingAt(); // It may be a tagged date.
         return value == null || value instanceof Long || value instanceof Integer
             || value instanceof Boolean || value instanceof byte[];
     }
 
-    /** The same bytes for all forms of a value. Null if it has only one, or does not fit the type. */
+    /**
+     * Returns canonical bytes, which are equal for all forms of a value. Returns null if the value has only
+     * one form, or does not fit the type.
+     */
     private static <T> byte[] normal(Codec<T> codec, byte[] data) {
         try {
             T value = new Fields().decode(in -> codec.read().apply(data, in));

@@ -22,21 +22,21 @@ import java.util.stream.StreamSupport;
 /**
  * The items of a listing, which are fetched as they are read. Iterate once, on one thread, and close it if
  * you stop early. {@link Option#timeout} limits each wait. After a timeout, an interrupt or an item that does
- * not fit its type, reading can go on.
+ * not fit its type, reading can continue.
  *
  * <p>If the node or proxy fails, {@code tail} and {@code consume} continue after their last entry, and
  * {@code observe} with the current leadership. Other listings start again only if they have returned nothing.
  *
- * <p>Threads may take turns at a log's consumer under a lock. Its saved position then stays before each entry
- * until the thread that got it asks again. An entry that a thread hands to another is done when the first
- * one asks.
+ * <p>Several threads may share a log's consumer if they take turns under a lock. The saved position then does
+ * not pass an entry until the thread that got it asks for another one. If a thread hands an entry to another
+ * thread, the entry still counts as done when the first thread asks again.
  */
 public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final long PAUSE_MICROS = 100_000;
     final Request request;
     private final Function<Fields, T> read;
     private final long thread = Thread.currentThread().getId();
-    /** Null between two gRPC calls. */
+    /** The current gRPC call; null between two calls. */
     private Feed feed;
     private volatile Cleaner.Cleanable cancel;
     private Runnable wake = () -> {};
@@ -44,7 +44,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private Fields next;
     /** Whether a consumer's stream waits for the request for its next entry. */
     boolean mustAsk;
-    /** Of a consumer: the index of each thread's last entry, until that thread asks again. */
+    /** For a consumer: maps each thread's id to the index of its last entry, until that thread asks again. */
     final Map<Long, Long> inWork = new HashMap<>();
     private long pauseUntil = Long.MIN_VALUE;
     volatile boolean isClosed;
@@ -61,16 +61,18 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** Whether another gRPC call follows one that has ended with this error, or with null. */
     boolean continuesAfter(QuorateException error) { return isOutage(error) && !hasBegun; }
 
-    /** Throws if the response shows that the cursor cannot go on. */
+    /**
+     * Whether the response has an item for the program. Throws if it shows that the cursor cannot continue.
+     */
     boolean hasItem(Fields response) { return true; }
 
-    /** What the reader gets for the error that has ended the gRPC call. */
+    /** Converts the error that has ended the gRPC call into the error that the program gets. */
     QuorateException reported(QuorateException error) { return error; }
 
-    /** The reader is done with this response. */
+    /** Called when the cursor has moved past this response. */
     void passed(Fields response) { hasBegun = true; }
 
-    /** The program gets the item of this response. */
+    /** Called when the program gets the item of this response. */
     void delivered(Fields response) {}
 
     final void onArrival(Runnable action) {
@@ -139,7 +141,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             || error instanceof UnavailableException && error.retry != Retry.NEVER;
     }
 
-    /** Returns whether there is an item by then. */
+    /** Waits for the next item until the deadline. Returns whether there is one. */
     final boolean fetch(long deadline) {
         while (next == null && !isClosed) {
             if (!receive(deadline)) return false;
@@ -178,7 +180,9 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         return StreamSupport.stream(spliterator(), false).onClose(this::close);
     }
 
-    /** A consumer's is never split: that would ask for many entries before the first one is done. */
+    /**
+     * A consumer's spliterator never splits: that would ask for many entries before the first one is done.
+     */
     @Override
     public final Spliterator<T> spliterator() {
         var items = Spliterators.spliteratorUnknownSize(this, Spliterator.ORDERED);
@@ -207,13 +211,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         return listen(listener, Listening::rethrow);
     }
 
-    /** Like the other {@code listen}, but goes on after an item that does not fit its type. */
+    /** Like the other {@code listen}, but continues after an item that does not fit its type. */
     public final CompletableFuture<Void> listen(
             Consumer<? super T> listener, Consumer<? super UnreadableException> onUnreadable) {
         boolean isNested = Threads.isInCallback();
         Executor executor = task -> request.link.threads.callBack(task, isNested);
         var future = new Listening<>(this, executor, listener, onUnreadable).start();
-        future.whenComplete((none, error) -> { // Few programs look at the future.
+        future.whenComplete((none, error) -> { // Log the error, since few programs check the future.
             if (error instanceof CompletionException && !(error.getCause() instanceof ClientClosedException)) {
                 var text = "a listener of " + request.path + " has ended";
                 Link.LOG.log(System.Logger.Level.ERROR, text, error.getCause());

@@ -20,7 +20,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import quorate.Addresses.Address;
 
-/** Where sessions are opened: at nodes, at a proxy that runs already, or at a child process. */
+/** Where sessions are opened: at nodes, at a proxy that is already running, or at a child process. */
 final class Endpoints {
     record Connection(Address address, ManagedChannel channel, String secret, String hint, String affinity) {}
 
@@ -33,7 +33,7 @@ final class Endpoints {
     private final boolean hasTls;
     private final String secret, secretFile;
     private Child child;
-    /** By whether they are for Unix sockets. */
+    /** The channel factories. The key is true for Unix sockets, and false for TCP. */
     private final Map<Boolean, Channels> channels = new HashMap<>();
     private boolean isClosed;
 
@@ -90,10 +90,16 @@ final class Endpoints {
         return found == null || found.isBlank() ? null : found.strip();
     }
 
-    /** Each is HOST:PORT or a Unix socket. A child's is known only once it runs. */
+    /**
+     * Returns the configured addresses, each HOST:PORT or a Unix socket. A child proxy has an empty one,
+     * since its address is known only once it runs.
+     */
     List<String> names() { return child == null ? addresses : List.of(""); }
 
-    /** Blocks. Reads all files anew, since they may have been replaced. */
+    /**
+     * Makes a connection, and may block. It reads all credential files again, since they may have been
+     * replaced.
+     */
     Connection connect(Threads threads, Address wanted) {
         try {
             var address = child == null ? wanted : new Address(child.address(), null);
@@ -114,7 +120,10 @@ final class Endpoints {
 
     boolean hasTokenFile() { return isDirect && secret == null && secretFile != null; }
 
-    /** Blocks. An unreadable or empty file has none: the next connection reports that. */
+    /**
+     * Whether the token file now has a different token. May block. An unreadable or empty file counts as
+     * unchanged: the next connection reports that problem.
+     */
     boolean hasNewToken(Connection current) {
         try {
             String found = readSecret();
@@ -124,7 +133,7 @@ final class Endpoints {
         }
     }
 
-    /** Blocks. Makes another connection for the session of {@code old}, with the current TLS files. */
+    /** Makes another connection for the session of {@code old}, with the current TLS files. May block. */
     Connection redial(Link link, Connection old, Address address) {
         try {
             // The session's pings would not show that this connection has fallen silent.
@@ -169,14 +178,17 @@ final class Endpoints {
         return Tls.credentials(ca, cert, key);
     }
 
-    /** What to check if a port takes the connection, but hangs up or speaks no gRPC. */
+    /**
+     * Returns advice for an error message if a port accepts the connection, but hangs up or does not speak
+     * gRPC.
+     */
     private String hint() {
         if (!isDirect) return "";
         return hasTls ? " (is it a --grpc port with TLS, and do ca, cert and key fit and still hold?)"
             : " (is it a --grpc port? One with TLS needs quorates+grpc://)";
     }
 
-    /** The latest connection has given no session. */
+    /** Records that no session could be opened on the latest connection. */
     void failed() {
         if (child != null) child.distrust();
     }

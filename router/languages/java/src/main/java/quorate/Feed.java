@@ -5,8 +5,8 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
 /**
- * One gRPC call of a cursor. The loop fills its queue. It must not refer to the cursor, or a forgotten one
- * would never be cleaned.
+ * One gRPC call of a cursor. The loop fills its queue. A feed must not refer to its cursor, or the Cleaner
+ * would never close a forgotten cursor.
  */
 final class Feed implements Order.Entrant {
     /** A response, or else the call's end with its error, if any. */
@@ -75,12 +75,12 @@ final class Feed implements Order.Entrant {
         wake.run();
     }
 
-    // Any thread may call the rest.
+    // Any thread may call the following methods.
 
-    /** The reader has taken a response from the queue. */
+    /** Asks gRPC for one more response, after the reader has taken one from the queue. */
     void makeRoom() { act(() -> call.request(1)); }
 
-    /** Asks a pulling method for its next item. */
+    /** Requests the next item from a method that sends items only on demand. */
     void ask(byte[] more) { act(() -> call.sendMessage(more)); }
 
     void cancel() {

@@ -109,7 +109,7 @@ final class Fields {
         if (root.unreadable == null) root.unreadable = error;
     }
 
-    /** Reads the message, and then throws what was noted. */
+    /** Reads the message, and then throws the first error that {@link #note} has recorded, if any. */
     <T> T decode(Function<Fields, T> read) {
         var own = new Fields().addAll(this);
         own.session = session;

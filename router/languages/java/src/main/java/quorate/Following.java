@@ -14,7 +14,7 @@ final class Following<T> extends Cursor<T> {
     /** The number of the request's field {@code from}. */
     private final int from;
     private final boolean isConsumer;
-    /** Whether the current gRPC call asks for the log's bounds. */
+    /** Whether the current gRPC call requests the log's bounds. */
     private boolean needsBounds;
     /** Whether the stream has broken, and no new entry has come since. */
     private boolean isResuming;
@@ -50,7 +50,8 @@ final class Following<T> extends Cursor<T> {
             needsBounds = false;
             return hasBounds;
         }
-        // A consumer restarts at its saved position. The program has had the entries that are missing there.
+        // A consumer restarts at its saved position. Entries that were removed there do not count as missed
+        // if the program has already received them.
         boolean hasMissedNone =
             isResuming && isConsumer && error instanceof EntriesMissedException && error.index <= expected;
         if (!hasMissedNone && !isOutage(error)) return false;
@@ -84,7 +85,7 @@ final class Following<T> extends Cursor<T> {
         first = info.one(Wire.INFO_FIRST, Codec.INT);
         if (expected == UNKNOWN) expected = next;
         else if (next < expected) throw replaced();
-        else if (first > expected && !isConsumer) throw missed(first); // A consumer's stream reports it.
+        else if (first > expected && !isConsumer) throw missed(first); // A consumer's stream reports the gap.
     }
 
     @Override

@@ -32,7 +32,7 @@ import java.util.function.Function;
 
 /** Writes the types whose form in values.json is not Jackson's own. */
 final class Forms {
-    /** With this attribute, a writer keeps Java's own text of a negative duration. */
+    /** The key of a writer attribute. If it is set, negative durations keep Java's own spelling. */
     static final Object FIRST = new Object();
 
     private Forms() {}
@@ -50,14 +50,17 @@ final class Forms {
             .addKeySerializer(Duration.class, key(Forms::text));
     }
 
-    /** The other classes of java.sql refuse {@code toInstant}. */
+    /** Converts a date without {@code toInstant}, which java.sql.Date and java.sql.Time do not support. */
     private static Instant instant(Date date) {
         boolean hasNanos = date.getClass() != Date.class && date instanceof Timestamp;
         var instant = Instant.ofEpochMilli(date.getTime());
         return hasNanos ? instant.plusNanos(((Timestamp) date).getNanos() % 1_000_000) : instant;
     }
 
-    /** Java's own text has a sign in each part, as in PT-1M-30S, which Python cannot read. */
+    /**
+     * Formats a duration with one leading sign. Java's own text has a sign in each part, as in PT-1M-30S,
+     * which Python cannot read.
+     */
     private static String text(Duration duration, SerializerProvider all) {
         boolean keeps = !duration.isNegative() || all.getAttribute(FIRST) != null;
         return keeps ? duration.toString() : "-" + duration.toString().replace("-", "");

@@ -5,13 +5,15 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 
-/** The entries that a call returns. It finds keys as the cluster does: bytes and integers by their values. */
+/**
+ * The map of entries that a call returns. Like the cluster, it compares byte arrays and integers by value.
+ */
 final class Found<K, V> extends LinkedHashMap<K, V> {
     private static final long serialVersionUID = 1;
     /** The arrays among its keys, by their contents. */
     private final HashMap<String, byte[]> arrays = new HashMap<>();
 
-    /** Returns the object that stands for the key here. */
+    /** Returns the key object that this map uses for an equal byte array or integer. */
     private Object own(Object key) {
         if (key instanceof byte[] bytes) return arrays.getOrDefault(new String(bytes, ISO_8859_1), bytes);
         boolean isNarrow = key instanceof Integer || key instanceof Short || key instanceof Byte;

@@ -13,18 +13,23 @@ import java.util.concurrent.TimeUnit;
 public abstract class Held implements AutoCloseable {
     final Session session;
     final long number;
-    /** Lets another node take it over. */
+    /** The ticket with which another node can take the grant over. */
     final byte[] ticket;
-    /** Of a membership: whether a message may have been lost with a node. Only the loop uses it. */
+    /** For a membership: whether a message may have been lost with a node. Only the loop uses it. */
     boolean isReceiving;
     final Request.Target target;
-    /** Not {@code this}, which the program may lock for as long as it likes. */
+    /** A private lock, since the program may lock {@code this} for as long as it likes. */
     private final Object lock = new Object();
     private final List<Runnable> listeners = new ArrayList<>();
     private boolean isLost, isEnded;
-    /** How many transactions that would end it are under way, and how many calls that limit its time. */
+    /**
+     * The numbers of calls in progress: transactions that would end the grant, and calls that limit its time.
+     */
     private int suspensions, limits;
-    /** Promises for pings up to {@code limitedAt} may not know of the limit {@code cap}. */
+    /**
+     * {@code until} is the expiry time, and {@code cap} its upper limit. Answers to pings sent up to
+     * {@code limitedAt} may not reflect that limit.
+     */
     private long until, cap = Long.MAX_VALUE, limitedAt;
     private long resumedAt;
     private Future<?> timer;
@@ -45,13 +50,15 @@ public abstract class Held implements AutoCloseable {
     /** The fencing token, which is higher than all earlier ones. */
     public abstract long token();
 
-    /** Releases it. Returns false if it was already lost or released. */
+    /** Releases the grant. Returns false if it was already lost or released. */
     public abstract boolean release(Option... options);
 
-    /** Whether the program may rely on it at this moment. Ask before each use. */
+    /** Whether the program may rely on the grant at this moment. Check before each use. */
     public final boolean isValid() { return !remaining().isZero(); }
 
-    /** For how long nobody else can get it, even if nothing renews the lease. Zero unless it is valid. */
+    /**
+     * How long no other client can get the grant, even if nothing renews the lease. Zero if it is not valid.
+     */
     public final Duration remaining() {
         synchronized (lock) {
             long left = isLost() || isEnded || suspensions > 0 ? 0 : until - Clock.now();
@@ -59,7 +66,7 @@ public abstract class Held implements AutoCloseable {
         }
     }
 
-    /** Whether it ended before the program let go of it. That is final. */
+    /** Whether the grant ended before the program released it. A lost grant stays lost. */
     public final boolean isLost() {
         synchronized (lock) {
             if (!isLost && !isEnded && suspensions == 0 && (session.isOver || Clock.now() >= until)) {
@@ -72,8 +79,8 @@ public abstract class Held implements AutoCloseable {
     }
 
     /**
-     * Runs the listener once when it is lost, or if it already is. A release is no loss. The listener has a
-     * thread that no callback of a future holds up, and should return soon.
+     * Runs the listener once when the grant is lost, or at once if it is already lost. A release is not a
+     * loss. The listener runs on a thread that callbacks of futures cannot block, and should return soon.
      */
     public final void onLost(Runnable listener) {
         Objects.requireNonNull(listener);
@@ -84,14 +91,14 @@ public abstract class Held implements AutoCloseable {
     }
 
     /**
-     * Releases it, unless the program has ended it already. Waits for at most the session's timeout, after
-     * which the release goes on in the background. A task that is not completed goes back to its queue,
-     * and uses no attempt. The client logs a warning if that keeps happening to one task.
+     * Releases the grant, unless the program has ended it already. Waits for at most the session's timeout,
+     * after which the release continues in the background. A task that is not completed goes back to its
+     * queue, and uses no attempt. The client logs a warning if that keeps happening to one task.
      */
     @Override
     public final void close() {
         synchronized (lock) {
-            // A release just before a task's time limit would use no attempt.
+            // Do not release a lost task: a release just before its time limit would not count as an attempt.
             if (isEnded || this instanceof Task && isLost()) return;
         }
         if (this instanceof Task<?> task) session.link.returns.note(task);
@@ -140,7 +147,7 @@ public abstract class Held implements AutoCloseable {
         }
     }
 
-    /** The transaction that suspended it has ended with this error, or with none. */
+    /** Ends a suspension. {@code error} is the transaction's error, or null if it succeeded. */
     void resume(QuorateException error) {
         synchronized (lock) {
             if (error == null) end();

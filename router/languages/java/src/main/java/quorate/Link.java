@@ -19,12 +19,21 @@ import java.util.function.Consumer;
  */
 final class Link {
     static final System.Logger LOG = System.getLogger("quorate");
-    /** For so long after a session, new credentials may still be on their way. */
+    /**
+     * For this long after a connection is lost, a refusal fails no call, since new credentials may still
+     * arrive.
+     */
     private static final long RENEW_MICROS = 3_000_000;
     private static final Duration OPENING_TIME = Duration.ofSeconds(5);
-    /** For an attempt whose failure would fail connect(). A busy JVM takes seconds just to load gRPC. */
+    /**
+     * The timeout of an attempt whose failure would fail connect(). A busy JVM takes seconds just to load
+     * gRPC.
+     */
     private static final Duration ONLY_OPENING_TIME = Duration.ofSeconds(20);
-    /** For the first round of a takeover, in which a silent node must not use up the leases. */
+    /**
+     * The timeout per address in the first round of a takeover, in which a silent node must not use up the
+     * leases.
+     */
     private static final long TAKEOVER_MICROS = 1_500_000;
 
     final Threads threads;
@@ -38,20 +47,20 @@ final class Link {
     final Endpoints endpoints;
     final Addresses addresses;
     final Alarm alarm;
-    /** Those that wait for a session, or for a new connection of the session. */
+    /** The feeds that wait for a session, or for a new connection of the session. */
     final Set<Feed> unbegun = new LinkedHashSet<>();
     private final Set<Call> waiting = new LinkedHashSet<>(), onGrants = new LinkedHashSet<>();
     private final List<String> reasons = new ArrayList<>();
-    /** Ends when the first session is open, or with the reason why there is none. */
+    /** Completes when the first session is open, or fails with the reason why there is none. */
     private final CompletableFuture<Void> connected = new CompletableFuture<>();
     private CompletableFuture<Void> told = CompletableFuture.completedFuture(null);
     private final Future<?> recovery;
     private Future<?> opening = CompletableFuture.completedFuture(null);
     private Future<?> expiry = CompletableFuture.completedFuture(null);
     private Session session;
-    /** Null between two attempts. */
+    /** The current attachment; null between two attempts. */
     private Attachment attachment;
-    /** It also has previous ones, whose listings may still run. */
+    /** The current attachment, and previous ones whose listings may still be running. */
     private final Set<Attachment> attachments = new LinkedHashSet<>();
     /** The connection that the alarm has chosen for the next attempt. */
     private Endpoints.Connection chosen;
@@ -96,13 +105,13 @@ final class Link {
             : new TimedOutException("the call timed out, and " + why, Retry.SAFE);
     }
 
-    /** Runs an action on the loop unless the future ends in time. */
+    /** Runs the action on the loop after that time, unless the future completes first. */
     void unless(CompletableFuture<?> future, Duration time, Runnable action) {
         var timer = loop.schedule(action, Clock.micros(time), TimeUnit.MICROSECONDS);
         future.whenComplete((result, error) -> timer.cancel(false));
     }
 
-    /** Ends on another thread than the loop. */
+    /** Makes a connection in the background. The future completes on another thread than the loop. */
     CompletableFuture<Endpoints.Connection> dial(Addresses.Address address) {
         return CompletableFuture.supplyAsync(() -> endpoints.connect(threads, address), threads.chores);
     }
@@ -141,7 +150,7 @@ final class Link {
         return Duration.ofNanos(1000 * Math.min(micros, Clock.micros(OPENING_TIME)));
     }
 
-    /** Goes on where a lack of heap has ended a task of the loop halfway. */
+    /** Resumes work that an OutOfMemoryError has interrupted on the loop. Runs periodically. */
     private void recover() {
         if (attachment != null && attachment.isOver) failed(new UnavailableException("no heap", Retry.SAFE));
         expire();
@@ -161,7 +170,7 @@ final class Link {
         flushSoon();
     }
 
-    /** The attachment has ended, or an attempt to make one has failed. */
+    /** Handles the end of the attachment, or a failed attempt to make one, and schedules the next attempt. */
     void failed(QuorateException why) {
         if (state == Quorate.State.CLOSED) return;
         var previous = attachment;
@@ -185,7 +194,7 @@ final class Link {
         loop.schedule(this::open, (long) millis, TimeUnit.MILLISECONDS);
     }
 
-    /** Returns whether to try again. */
+    /** Handles a failed connection attempt. Returns whether to try again. */
     private boolean attemptFailed(QuorateException why) {
         boolean isRefused =
             why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
@@ -210,13 +219,13 @@ final class Link {
         return true;
     }
 
-    /** Gives the current connection up, and takes the session over on this one. */
+    /** Abandons the current connection, and takes the session over on this one. */
     void moveTo(Endpoints.Connection better) {
         chosen = better;
         attachment.fail("the node does not answer, or is cut off");
     }
 
-    /** Gives a takeover up once the session's latest promise has run out. */
+    /** Abandons a takeover once the session has expired. */
     private void expire() {
         expiry.cancel(false);
         if (!session.isMoving) return;
@@ -236,7 +245,10 @@ final class Link {
         drain(onGrants, Call::orphaned);
     }
 
-    /** The node has opened a new session instead of taking this one over. Returns the new one. */
+    /**
+     * Replaces the session after a node has opened a new one instead of taking it over. Returns the new
+     * session.
+     */
     Session replaceSession(QuorateException why) {
         lose(why.getMessage());
         return session = session.successor();
@@ -274,7 +286,10 @@ final class Link {
         flushSoon();
     }
 
-    /** Queues calls that are sent again. They are older than all that wait. */
+    /**
+     * Puts calls that must be sent again at the front of their queues, since they are older than all waiting
+     * calls.
+     */
     void putFirst(List<Call> calls) {
         if (calls.isEmpty()) return;
         var all = new ArrayList<>(calls);
@@ -283,7 +298,10 @@ final class Link {
         all.forEach(call -> queueOf(call).add(call));
     }
 
-    /** Calls that are submitted meanwhile share a message, and pings get their turn between two messages. */
+    /**
+     * Schedules sending the queued calls. Calls that are submitted meanwhile share a message, and pings get
+     * their turn between two messages.
+     */
     void flushSoon() {
         if (willFlush || waiting.isEmpty() && onGrants.isEmpty()) return;
         willFlush = true;
@@ -291,7 +309,7 @@ final class Link {
             willFlush = false;
             var current = attachment;
             if (current == null) return;
-            // A grant's call passes earlier ones only while the session has no room for these.
+            // A call on a grant overtakes earlier calls only while back-pressure holds those back.
             boolean hasSent = current.send(waiting);
             if (waiting.isEmpty() || !hasSent) hasSent |= current.send(onGrants);
             if (hasSent) flushSoon();

@@ -8,18 +8,18 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 
-/** Passes the items of a cursor to a listener, one at a time. It has a thread only while there are some. */
+/** Passes the items of a cursor to a listener, one at a time. It uses a thread only while items are ready. */
 final class Listening<T> {
-    /** After so many, other callbacks get their turn. */
+    /** After this many items, other callbacks get their turn. */
     private static final int ITEMS_MAX = 32;
     private final CompletableFuture<Void> future = new CompletableFuture<>();
-    /** Those that no run has seen yet. While there are any, a run is under way. */
+    /** The number of wake-ups that no run has handled yet. While it is above 0, a run is in progress. */
     private final AtomicInteger wakes = new AtomicInteger();
     private final Cursor<T> cursor;
     private final Executor executor;
     private final Consumer<? super T> listener;
     private final Consumer<? super UnreadableException> onUnreadable;
-    /** Null until the first run, which may be late. */
+    /** The deadline for the next item. Null until the first run, which may start late. */
     private Long deadline;
     private volatile Future<?> timer;
 
@@ -59,7 +59,7 @@ final class Listening<T> {
                     return;
                 }
                 deliver();
-                cursor.inWork.clear(); // It is done, although another thread may ask for the next one.
+                cursor.inWork.clear(); // The entry is done, although another thread may ask for the next.
                 deadline = Clock.deadline(cursor.request.timeout);
             }
             if (cursor.isClosed) future.complete(null);

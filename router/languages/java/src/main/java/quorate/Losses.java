@@ -44,8 +44,8 @@ import java.util.stream.Stream;
 import quorate.Shapes.Shape;
 
 /**
- * Refuses a value that would lose contents in silence. It visits what Jackson writes, reads each object
- * back, and compares its fields.
+ * Refuses a value that would silently lose contents. It visits what Jackson writes, reads each object back,
+ * and compares its fields.
  */
 final class Losses {
     private static final int LEVELS_COMPARED = 4;
@@ -177,7 +177,10 @@ final class Losses {
         }
     }
 
-    /** A collection comes back without its comparator or capacity, and may then keep fewer members. */
+    /**
+     * Throws if a collection would come back with other members. It comes back without its comparator or
+     * capacity, and may then keep fewer members.
+     */
     private void checkSize(Object value, JavaType type) throws IOException {
         boolean isSorted = value instanceof SortedSet || value instanceof SortedMap;
         var back = isSorted || !isOfJava(value.getClass()) ? readBack(value, type) : null;
@@ -196,7 +199,10 @@ final class Losses {
         soundConstants.add(constant);
     }
 
-    /** Jackson takes {@code toString} for a key of a class that it does not know. */
+    /**
+     * Throws if a map key would not come back. Jackson uses {@code toString} for a key of a class that it
+     * does not know.
+     */
     private void checkKey(Object key) throws IOException {
         checkEnum(key);
         if (isPlain(key) || !key.getClass().isArray() && !shapes.of(key.getClass(), ANY).isBean()) return;
@@ -227,8 +233,9 @@ final class Losses {
     private void checkFields(Object value, Shape shape, Visit visit) throws IOException {
         var type = value.getClass();
         if (shape.isBean() && (isOfJava(type) || type.isSynthetic())) {
-            // The JDK shows no fields. A BitSet, for one, would be stored as {"empty": false}.
-            // A line of a stack trace only comes back with "" for null.
+            // The fields of JDK classes are not accessible. A BitSet, for one, would be stored as {"empty":
+            // false}. A StackTraceElement is not compared, since its only change is that null comes back as
+            // "".
             boolean compares = hasEquals(type) && type != StackTraceElement.class;
             var back = compares ? readBack(value, shape.type()) : null;
             boolean isHandle = value instanceof Future || value instanceof Reference || type.isSynthetic();
@@ -240,7 +247,7 @@ final class Losses {
         if (shape.type().isReferenceType() || shape.hidden().isEmpty() && shape.compared().isEmpty()) return;
         var back = readBack(value, shape.type());
         if (type.isInstance(back)) checkGetters(value, back, shape);
-        // A class with @JsonValue has chosen its form. Only a copy that differs speaks against it.
+        // A class with @JsonValue has chosen its own form. Check its fields only if the decoded copy differs.
         if (!shape.isBean() && !shape.isContainer() && (back == null || value.equals(back))) return;
         for (var field : shape.hidden()) {
             var content = get(field, value);
@@ -271,8 +278,9 @@ final class Losses {
     }
 
     /**
-     * Compares only what certainly must stay. Objects in a field get a visit of their own. An empty part and
-     * null are alike, since {@code @JsonInclude} asks for that, and Jackson reads null as an empty node.
+     * Compares a value loosely with its decoded copy: only what must certainly be preserved. Objects in a
+     * field are checked separately. An empty part and null are alike, since {@code @JsonInclude} asks for
+     * that, and Jackson reads null as an empty node.
      */
     private boolean isAlike(Object one, Object other) {
         if (other == null) return isEmpty(one) || isSame(one, Optional.empty(), 0);
@@ -296,7 +304,10 @@ final class Losses {
             || isSame(one, other, 0);
     }
 
-    /** For a class that Jackson cannot construct. */
+    /**
+     * Whether a getter with another name writes the field's content. It replaces the round trip for a class
+     * that Jackson cannot construct.
+     */
     private boolean isShown(Object content, Object value, Shape shape) {
         byte[] form = bytes(content);
         return shape.isContainer() || form != null && shape.others().stream().map(it -> it.getValue(value))
@@ -350,7 +361,7 @@ final class Losses {
             || content instanceof Map<?, ?> map && map.isEmpty();
     }
 
-    /** Null if Jackson cannot write the value, as with a lock. */
+    /** Returns the value's canonical CBOR, or null if Jackson cannot write it, as with a lock. */
     private byte[] bytes(Object value) {
         var out = new Sorting.Output(ANY, false);
         try {
@@ -361,7 +372,10 @@ final class Losses {
         return Cbor.normal(out.toByteArray());
     }
 
-    /** Null if Jackson cannot construct the type. That is allowed, since other languages may read it. */
+    /**
+     * Encodes the value and decodes it again. Returns null if Jackson cannot construct the type. That is
+     * allowed, since other languages may read it.
+     */
     private Object readBack(Object value, JavaType type) {
         var writer = type.hasRawClass(value.getClass()) ? mapper.writer().forType(type) : mapper.writer();
         try {

@@ -6,7 +6,7 @@ import java.util.function.Function;
 /** An election's {@code observe}, which starts again when its stream breaks. */
 final class Observing<T> extends Cursor<T> {
     private byte[] last;
-    /** A new stream begins with the current leadership, which the program may have had. */
+    /** Whether the next response may be a repeat: a new stream begins with the current leadership. */
     private boolean mayRepeat;
 
     Observing(Request request, Function<Fields, T> read) { super(request, read); }

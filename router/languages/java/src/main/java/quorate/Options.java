@@ -30,7 +30,10 @@ final class Options {
         return (T) value;
     }
 
-    /** The options with the time that is left, for one of several calls that share a limit. */
+    /**
+     * Returns the options plus a timeout for the time that is left, so that several calls can share a
+     * deadline.
+     */
     static Option[] until(long deadline, Option... options) {
         long left = deadline - Clock.now();
         if (left <= 0) throw QuorateException.timedOut();

@@ -11,9 +11,9 @@ import java.util.concurrent.Executor;
  * Keeps the calls of one thread on one primitive in the order in which it started them. Runs on the loop.
  *
  * <p>The service keeps the order of writes that are one request each, and so they overlap. Some calls make
- * several requests, and wait here for all earlier ones. Reads take another way than writes, so a read and a
- * write wait for each other, unless they concern two different keys. Without that exception, a server with
- * few threads for many requests would make only one call in each round trip.
+ * several requests, and wait here for all earlier ones. Reads take a different path than writes, so a read
+ * and a write wait for each other, unless they concern two different keys. Without that exception, a server
+ * with few threads for many requests would make only one call in each round trip.
  */
 final class Order {
     /** What a call may overlap with. WAIT and READ_AND_WAIT begin like WRITE and READ, but hold up nothing. */
@@ -23,17 +23,23 @@ final class Order {
     interface Entrant {
         Request request();
 
-        /** The id of the one that made it. */
+        /** The id of the thread that made the call. */
         long thread();
 
-        /** Its turn has come. */
+        /** Starts the call, once its turn has come. */
         void begin();
     }
 
-    /** Co-located primitives share a place. Only a transaction across groups has several. */
+    /**
+     * Identifies a lane: a thread and a place. Co-located primitives share a place. Only a transaction across
+     * groups has several places.
+     */
     private record Key(long thread, String place) {}
 
-    /** Its key is that of the calls, or null for those without one, or ALL for all of them. */
+    /**
+     * A category of running calls. {@code key} is the key that they concern, null for calls without a key, or
+     * ALL to count them regardless of key.
+     */
     private record Kind(String name, Turn turn, Object key) {}
 
     private static final Object ALL = new Object();
@@ -76,7 +82,7 @@ final class Order {
         advance(keys[0]);
     }
 
-    /** The call has its outcome. */
+    /** Removes a call that has finished, so that later calls can begin. */
     void leave(Entrant call) {
         if (!takesTurns(call)) return;
         for (var key : keysOf(call)) leave(call, key);
@@ -86,12 +92,16 @@ final class Order {
         var lane = lanes.get(key);
         if (lane == null) return;
         if (!lane.held.remove(call)) lane.count(call.request(), -1);
-        // Not at once: on a closed client each call ends as it begins, and the stack would overflow.
+        // Advance in a later task: on a closed client each call ends as it begins, and the stack would
+        // overflow.
         if (!lane.held.isEmpty()) loop.execute(() -> advance(key));
         else if (lane.running.isEmpty()) lanes.remove(key);
     }
 
-    /** A release must be sent even if its caller gives up, so it never waits here. */
+    /**
+     * Whether the call waits for its turn. A release must be sent even if its caller gives up, so it never
+     * waits here.
+     */
     private static boolean takesTurns(Entrant call) {
         return !call.request().places.isEmpty() && !(call instanceof Call own && own.outlives);
     }
@@ -103,7 +113,10 @@ final class Order {
         return keys;
     }
 
-    /** A call with several lanes runs alone in each, so its beginning lets no other lane advance. */
+    /**
+     * Begins the lane's calls whose turn has come. A call with several lanes runs alone in each, so its
+     * beginning lets no other lane advance.
+     */
     private void advance(Key key) {
         for (Lane lane; (lane = lanes.get(key)) != null && !lane.held.isEmpty(); ) {
             var call = lane.held.iterator().next();

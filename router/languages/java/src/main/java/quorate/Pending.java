@@ -9,7 +9,10 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/** The future of a call, or a later stage of it. Whoever ends the first early withdraws the call first. */
+/**
+ * The future of a call, or a later stage of it. Completing or cancelling the call's own future early first
+ * withdraws the call.
+ */
 final class Pending<T> extends CompletableFuture<T> {
     private final Call call;
     private final Pending<?> first;
@@ -39,7 +42,10 @@ final class Pending<T> extends CompletableFuture<T> {
         call = first.call;
     }
 
-    /** Decodes only once, since that makes the grants. */
+    /**
+     * Returns the action that completes this future. It decodes the result only once, since decoding creates
+     * the grants.
+     */
     private synchronized Runnable delivery() {
         if (deliver == null) {
             try {
@@ -54,10 +60,13 @@ final class Pending<T> extends CompletableFuture<T> {
 
     private boolean takes() { return call.request.mode == Request.Mode.TAKE; }
 
-    /** Ending a later stage withdraws only a call that takes, since nobody would get its result. */
+    /**
+     * Whether ending this future withdraws the call. A later stage withdraws only a call that takes or
+     * acquires, whose result would otherwise be lost.
+     */
     private boolean withdraws() { return this == first || takes(); }
 
-    /** Needs the outcome. */
+    /** Whether the withdrawal has succeeded. Call it only once the call has its outcome. */
     private boolean isWithdrawn() {
         var error = call.outcome.join();
         return error != null && error == first.withdrawal.get();
@@ -89,14 +98,17 @@ final class Pending<T> extends CompletableFuture<T> {
 
     /**
      * Whether a thread that waits for the future may complete it itself, since all threads for callbacks may
-     * be busy. It may if it is one of them, or if that runs no callback and breaks no order.
+     * be busy. It may if it is a callback thread itself, or if completing the future runs no callback and
+     * breaks no order.
      */
     private boolean mayHelp() {
         boolean isFree = call.request.link.threads.given == null && first.getNumberOfDependents() == 0;
         return (isFree || Threads.isInCallback()) && !isDone() && !first.isDone();
     }
 
-    /** Another future may end a later stage before the call has its outcome. */
+    /**
+     * Returns the future to wait for. Another future may end a later stage before the call has its outcome.
+     */
     private CompletableFuture<?> outcome() {
         return this == first ? call.outcome : anyOf(call.outcome, this);
     }

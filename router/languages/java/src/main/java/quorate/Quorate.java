@@ -32,11 +32,11 @@ public final class Quorate extends Primitives implements AutoCloseable {
         /** The cluster answers. */
         CONNECTED,
         /**
-         * It does not answer, or the session is moving to another node. Calls wait, and grants last until
-         * their leases end.
+         * The cluster does not answer, or the session is moving to another node. Calls wait, and grants last
+         * until their leases end.
          */
         SUSPENDED,
-        /** The grants are lost. The client goes on with a new session. */
+        /** The grants are lost. The client continues with a new session. */
         LOST,
         /** The client is closed. */
         CLOSED
@@ -55,7 +55,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
     /** Connects to a {@link Builder#url URL}. Throws {@link UnavailableException} if no service answers. */
     public static Quorate connect(String url) { return builder().url(url).connect(); }
 
-    /** For a client with other settings. */
+    /** Returns a builder for a client with other settings. */
     public static Builder builder() { return new Builder(); }
 
     /**
@@ -64,7 +64,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
      */
     public State state() { return link.state; }
 
-    /** Tells the listener of each later state, in order, on another thread. */
+    /** Calls the listener with each later state, in order, on another thread. */
     public void onState(Consumer<State> listener) { link.listeners.add(listener); }
 
     /** Opens primitives that are stored together, so that one transaction can change them all. */
@@ -73,9 +73,9 @@ public final class Quorate extends Primitives implements AutoCloseable {
     }
 
     /**
-     * Makes up to 64 calls at one moment, all of them or none. Their primitives are {@link #together}, or
-     * they use one primitive without partitions. Throws {@link NotAppliedException} if a step fails, or if
-     * its condition does not hold.
+     * Makes up to 64 calls atomically: all of them take effect, or none. Their primitives are
+     * {@link #together}, or they use one primitive without partitions. Throws {@link NotAppliedException} if
+     * a step fails, or if its condition does not hold.
      *
      * <pre>{@code
      * Step<Long> count = counter.step().increment();
@@ -85,15 +85,16 @@ public final class Quorate extends Primitives implements AutoCloseable {
     public Results transact(Step<?>... steps) { return transact(List.of(steps)); }
 
     /**
-     * The same, with {@link Option#timeout} or {@link Option#acrossGroups}. The latter allows any primitives
-     * of one namespace. If the proxy or node is too old for it, or the cluster is below feature level 14, the
-     * call throws {@link UpgradeNeededException} before any step takes effect.
+     * Runs a transaction like {@link #transact(Step...)}, with {@link Option#timeout} or
+     * {@link Option#acrossGroups}. The latter allows any primitives of one namespace. If the proxy or node is
+     * too old for it, or the cluster is below feature level 14, the call throws
+     * {@link UpgradeNeededException} before any step takes effect.
      */
     public Results transact(List<? extends Step<?>> steps, Option... options) {
         return transaction(List.copyOf(steps), options).call();
     }
 
-    /** The same, without waiting. */
+    /** Starts a transaction like {@link #transact(List, Option...)}, and returns a future for its results. */
     public CompletableFuture<Results> transactAsync(List<? extends Step<?>> steps, Option... options) {
         try {
             return transaction(List.copyOf(steps), options).start();
@@ -123,7 +124,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
                 throw error;
             }
             if (one.session != null) all.session = one.session;
-            for (var sought : one.comparisons) { // A listing may be long.
+            for (var sought : one.comparisons) { // Skip searches that need a listing, which may be long.
                 if (!sought.reader().lists()) all.comparisons.add(sought.inStep(at));
             }
             all.require(one.needs);
@@ -167,13 +168,16 @@ public final class Quorate extends Primitives implements AutoCloseable {
          */
         public Builder url(String url) { return with(() -> this.url = url); }
 
-        /** The namespace of all primitives, in place of the URL's. Only Java strips spaces around a URL. */
+        /**
+         * The namespace of all primitives, in place of the URL's. Unlike the other clients, this one strips
+         * spaces around a URL.
+         */
         public Builder namespace(String namespace) { return with(() -> this.namespace = namespace); }
 
         /** The name of the session that operators see. */
         public Builder name(String name) { return with(() -> this.name = name); }
 
-        /** For how long a silent program keeps its grants: 0.5 to 3600 seconds, by default 10. */
+        /** How long a frozen or disconnected program keeps its grants: 0.5 to 3600 seconds, by default 10. */
         public Builder sessionTimeout(Duration timeout) {
             if (Clock.micros(timeout) < 500_000 || timeout.compareTo(Duration.ofHours(1)) > 0) {
                 throw QuorateException.invalid("a session's timeout is 0.5 to 3600 seconds, not " + timeout);
@@ -187,13 +191,18 @@ public final class Quorate extends Primitives implements AutoCloseable {
          */
         public Builder program(String program) { return with(() -> this.program = program); }
 
-        /** A proxy that runs already; by default {@code QUORATE_PROXY} and {@code QUORATE_PROXY_SECRET}. */
+        /**
+         * Uses a proxy that is already running; by default {@code QUORATE_PROXY} and
+         * {@code QUORATE_PROXY_SECRET}.
+         */
         public Builder proxy(String address, String secret) {
             this.secret = secret;
             return with(() -> proxy = address);
         }
 
-        /** The user's token; by default {@code QUORATE_TOKEN}. A proxy that runs already uses its own. */
+        /**
+         * The user's token; by default {@code QUORATE_TOKEN}. A proxy that is already running uses its own.
+         */
         public Builder token(String token) { return with(() -> this.token = token); }
 
         /** Adjusts how Jackson converts values, as by a module or a naming strategy. */

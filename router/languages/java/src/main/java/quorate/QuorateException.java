@@ -12,7 +12,7 @@ public class QuorateException extends RuntimeException {
     Retry retry;
     long index;
     byte[] raw;
-    /** Whether it comes from the network or a balancer, not from the service. */
+    /** Whether the error comes from the network or a balancer, not from the service. */
     boolean isOfTransport;
     transient Object partial;
 
@@ -58,7 +58,10 @@ public class QuorateException extends RuntimeException {
         return new CancelledException("the thread was interrupted", Retry.SAFE);
     }
 
-    /** Whether an interrupt of this thread has caused the error. That of a future comes from another one. */
+    /**
+     * Whether an interrupt of this thread has caused the error. An interrupt that a future reports happened
+     * on another thread, and does not count.
+     */
     static boolean isByInterrupt(Throwable error) {
         var seen = new HashSet<Throwable>();
         for (; error != null && seen.add(error); error = error.getCause()) {

@@ -13,9 +13,10 @@ import java.util.Map;
 import java.util.regex.Pattern;
 
 /**
- * What one read knows beyond Jackson: the stored bytes, and the parts that Jackson has converted to another
- * kind, such as "5" to a Long. Annotations, modules and settings can make that the proper form, in more ways
- * than a reader can see. So a conversion counts as right if the program writes that part the same way.
+ * The extra state of decoding one value: the stored bytes, and the parts that Jackson has converted to
+ * another kind, such as "5" to a Long. Annotations, modules and settings can make that the proper form, in
+ * more ways than a reader can see. So a conversion counts as right if the program writes that part the same
+ * way.
  */
 final class Reading {
     private static final Pattern DATE = Pattern.compile(
@@ -23,7 +24,10 @@ final class Reading {
     private final byte[] data;
     private Map<Part, Class<?>> converted;
 
-    /** The path has no indexes, since sets change their order. It is null for a buffered part. */
+    /**
+     * A scalar inside a value. The path has no indexes, since sets change their order. It is null for a part
+     * that Jackson has buffered.
+     */
     private record Part(String path, String kind, String content) {
         static Part at(JsonParser in) throws IOException {
             String path = in instanceof CBORParser ? "" : null;

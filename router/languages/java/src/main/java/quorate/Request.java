@@ -12,7 +12,9 @@ import java.util.function.Function;
 
 /** The arguments of a call or of a handle, as generated methods collect them. */
 final class Request {
-    /** What a handle's calls are for. The handles that it opens inherit {@code named}. */
+    /**
+     * The primitive or grant that a handle's calls are sent to. Handles opened from it inherit {@code named}.
+     */
     record Target(Link link, byte[] bytes, Map<String, Object> named, Held held) {}
 
     /** One request on the wire, and how many members of a divided list came before it. */
@@ -32,8 +34,8 @@ final class Request {
     enum Mode { READ, WRITE, TAKE, PULL }
 
     /**
-     * Whether a call that got no result is sent again after a takeover. The last two are for calls that end
-     * grants. If these answer false, their first attempt may have succeeded.
+     * Whether a call that got no result is sent again after a takeover. ALWAYS_TRUE and UNKNOWN_IF_FALSE are
+     * for calls that end grants: if the repeated call returns false, its first attempt may have succeeded.
      */
     enum Repeat { NEVER, PLAIN, ALWAYS_TRUE, UNKNOWN_IF_FALSE }
 
@@ -55,20 +57,20 @@ final class Request {
     Requirement needs = Requirement.NONE;
     /** The only session in which the call makes sense; null if any will do. */
     Session session;
-    /** Whether the result is just false if that session is over. */
+    /** Whether the call returns false instead of failing if its session is over. */
     boolean isFalseIfLost;
-    /** Whether it waits for another call. */
+    /** Whether the call waits for another call. */
     boolean waits;
-    /** Whether it changes nothing, so that it may be sent again. */
+    /** Whether the call changes nothing, so that it may be sent again. */
     boolean isHarmless;
     Repeat repeat = Repeat.NEVER;
-    /** The number of the field {@code ticket} in the grants that it returns; 0 if it returns none. */
+    /** The number of the field {@code ticket} in the grants that the call returns; 0 if it returns none. */
     int ticket;
-    /** The membership whose next message it asks for; otherwise null. */
+    /** The membership whose next message the call asks for; otherwise null. */
     Held receiver;
-    /** Those of a transaction. */
+    /** The steps, if this request is a transaction. */
     List<Request> steps = List.of();
-    /** For {@link Order}: the primitive. Null if there is none. */
+    /** For {@link Order}: the primitive's name. Null if there is none. */
     String name;
     /** For {@link Order}: for each primitive of the call, the key that co-locates it, or its name. */
     List<String> places;
@@ -125,7 +127,7 @@ final class Request {
         return this;
     }
 
-    /** Call it before the grants are encoded. */
+    /** Records the grants that the call ends. Call it before the grants are encoded. */
     Request ends(Collection<? extends Held> grants) {
         for (var held : grants) {
             if (held.session.link != link) throw QuorateException.invalid("another client holds this grant");
@@ -145,7 +147,10 @@ final class Request {
         return this;
     }
 
-    /** Call it last. The key and the value are fields of each member of the list, unless its number is 0. */
+    /**
+     * Records the values that the call looks for. Call it after all fields are set. The int arguments are
+     * field numbers. Unless {@code list} is 0, the key and the value are fields of each member of that list.
+     */
     Request compares(Codec<?> codec, int list, int key, int value, Comparison.Reader reader) {
         if (list == 0 && Comparison.hasOneForm(sought)) return this;
         var messages = list == 0 ? List.of(fields) : fields.list(list, Codec.FIELDS);
@@ -161,7 +166,7 @@ final class Request {
         return this;
     }
 
-    /** For a read whose key is only a bound. */
+    /** Orders this read against the writes of all keys, since its key is only a bound. */
     Request ofAllKeys() {
         key = null;
         return this;
@@ -182,7 +187,7 @@ final class Request {
         return this;
     }
 
-    /** A read of the same primitive. */
+    /** Returns a new request that reads the same primitive. */
     Request ofSameTarget(String method) { return new Request(target, method, Mode.READ); }
 
     Request waiting() {
@@ -202,7 +207,7 @@ final class Request {
 
     Target target() { return options.allTaken(new Target(link, fields.bytes(), named, null)); }
 
-    /** The request for a gRPC call of its own. */
+    /** Encodes the request for a gRPC call of its own, outside the batch stream. */
     byte[] bytes(String sessionId) {
         var own = Fields.parse(target.bytes, null).put(Wire.HELD_TARGET_SESSION, Codec.STR, sessionId);
         return new Fields().put(Wire.TARGET, Codec.FIELDS, own).addAll(fields).bytes();

@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
 
-/** What the steps of a transaction returned. */
+/** The results of a transaction's steps. */
 public final class Results {
     private final Map<Step<?>, Supplier<Object>> results = new HashMap<>();
 

@@ -3,11 +3,14 @@ package quorate;
 import java.util.HashMap;
 import java.util.Map;
 
-/** Counts how often a client has closed each task unfinished. A shutdown does that only once. */
+/**
+ * Counts how often a client has closed each task unfinished. A shutdown does that only once, so a high count
+ * points to a faulty worker.
+ */
 final class Returns {
     private static final int TASKS_MAX = 4096;
 
-    /** Ids repeat among queues, so it includes a hash of the value. */
+    /** Identifies an attempt at a task. Ids repeat among queues, so it includes a hash of the value. */
     private record Attempt(long id, long attempt, int hash) {}
 
     private final Map<Attempt, Long> counts = new HashMap<>();
@@ -17,7 +20,7 @@ final class Returns {
         return counts.merge(attempt, 1L, Long::sum);
     }
 
-    /** Warns at a task's 3rd return, its 30th, and so on. */
+    /** Counts a task's return to its queue, and logs a warning at the 3rd, the 30th, and so on. */
     void note(Task<?> task) {
         long times = count(new Attempt(task.id(), task.attempt(), task.valueHash())), due = 3;
         while (due < times) due *= 10;

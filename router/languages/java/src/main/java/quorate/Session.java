@@ -16,18 +16,18 @@ final class Session {
     final Link link;
     final Map<Long, Held> grants = new ConcurrentHashMap<>();
     final Claims claims = new Claims(this);
-    /** Null through a proxy. */
+    /** The secret that lets another node take the session over; null if the client uses a proxy. */
     private final byte[] secret;
     private long generation;
     /** The calls that a previous attachment has left open, in their order. */
     private final List<Call> interrupted = new ArrayList<>();
-    /** Why that attachment ended. */
+    /** Why the previous attachment ended. */
     private QuorateException cause;
     volatile boolean isOver;
-    /** As the latest promise says. */
+    /** When the session expires, according to the latest answer to a ping. */
     long until;
     boolean isMovable;
-    /** Whether it has lost its node, and no other one is ready for its calls yet. */
+    /** Whether the session has lost its node, and no other node is ready for its calls yet. */
     boolean isMoving;
 
     Session(Link link) {
@@ -40,14 +40,17 @@ final class Session {
         this.secret = secret;
     }
 
-    /** The session that a node has opened instead of taking this one over. It may become movable later. */
+    /**
+     * Returns the session that a node has opened instead of taking this one over. It may become movable
+     * later.
+     */
     Session successor() {
         var next = new Session(link, secret);
         next.generation = generation;
         return next;
     }
 
-    /** The first messages of one attempt to open it. */
+    /** Returns the first messages of an attempt to open the session, or to take it over. */
     List<Fields> greeting() {
         // A failed attempt may still reach its node, so each has a generation of its own.
         if (isMoving) generation++;

@@ -45,13 +45,13 @@ import java.util.stream.Stream;
 /** Finds out which fields of a class Jackson writes, and by which getters. */
 final class Shapes {
     static final JavaType ANY = TypeFactory.unknownType();
-    /** With one of these, the program has decided whether a field is stored. */
+    /** Annotations with which the program decides whether a field is stored. */
     private static final List<Class<? extends Annotation>> DECIDED = List.of(JsonIgnore.class,
         JsonProperty.class, JsonBackReference.class, JacksonInject.class);
-    /** With one of these, it has decided what is stored of the field's value. */
+    /** Annotations with which the program decides which parts of a field's value are stored. */
     private static final List<Class<? extends Annotation>> SHAPED = List.of(JsonSerialize.class,
         JsonIncludeProperties.class, JsonIdentityReference.class, JsonFilter.class);
-    /** Programs with Hibernate ignore these everywhere. They are no contents. */
+    /** Properties of Hibernate's proxies. Programs ignore them everywhere, and they hold no data. */
     private static final Set<String> OF_PROXIES = Set.of("hibernateLazyInitializer", "handler");
     private final ObjectMapper mapper;
     private final Map<JavaType, Shape> shapes = new ConcurrentHashMap<>();
@@ -64,7 +64,7 @@ final class Shapes {
      *
      * @param hidden the fields that no getter of the same name shows
      * @param others the getters that may show them under another name
-     * @param compared the other fields with their getters
+     * @param compared the fields that have a getter of the same name, each with that getter
      */
     record Shape(JavaType type, boolean isBean, boolean isContainer,
         boolean hasObjectId, List<Getter> getters, List<Field> shown, List<Field> hidden,
@@ -81,7 +81,10 @@ final class Shapes {
             .anyMatch(it -> it.getName().equals("equals") && it.getDeclaringClass() != Object.class);
     }
 
-    /** Those that hold contents. Compilers and proxies add fields with a $. */
+    /**
+     * Returns the fields that hold data. It skips transient ones, and those with a $, which compilers and
+     * proxies add.
+     */
     static List<Field> fields(Class<?> type) {
         return allFields(type).stream()
             .filter(it -> !Modifier.isTransient(it.getModifiers()) && !it.getName().contains("$")).toList();
@@ -178,8 +181,9 @@ final class Shapes {
     }
 
     /**
-     * Jackson fills a getter's collection if there is no setter. If each field is a property of its own, such
-     * a getter only shows one of them again, which would get its members twice.
+     * Makes Jackson ignore derived getters when it reads. Without a setter, Jackson fills the collection that
+     * a getter returns. If each field is a property of its own, such a getter only exposes one of them again,
+     * and that field would get its members twice.
      */
     static void skipDerived(BeanDescription bean, BeanDeserializerBuilder builder) {
         var known = bean.findProperties().stream().filter(it -> it.couldSerialize())
@@ -221,7 +225,10 @@ final class Shapes {
         return stems;
     }
 
-    /** The same for a field and its accessors. */
+    /**
+     * Strips a prefix such as get or set and ignores case, so that a field and its accessors get the same
+     * name.
+     */
     private static String stem(String name) {
         return name.replaceFirst("^(get|set|is|m)(?=\\p{Lu})|^_", "").toLowerCase(Locale.ROOT);
     }

@@ -46,10 +46,13 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
         this.isDeclaredOrder = isDeclaredOrder;
     }
 
-    /** Takes the bytes of one value. */
+    /** The buffer for one encoded value, in which sets and maps are sorted in place. */
     static final class Output extends ByteArrayOutputStream {
         private final JavaType type;
-        /** For earlier forms, and since an object with @JsonIdentityInfo must come before its references. */
+        /**
+         * Whether sorting is off: for earlier forms, or because an object with @JsonIdentityInfo must come
+         * before its references.
+         */
         private final boolean keepsOrder;
 
         Output(JavaType type, boolean keepsOrder) {
@@ -84,7 +87,10 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
         });
     }
 
-    /** Whether it is one of Jackson's writers of arrays, collections and maps, and not the program's own. */
+    /**
+     * Whether the serializer is one of Jackson's writers of arrays, collections and maps, and not the
+     * program's own.
+     */
     static boolean writesMembers(Object writer) {
         return writer instanceof ContainerSerializer || writer instanceof StaticListSerializerBase;
     }

@@ -18,7 +18,7 @@ public final class Step<T> {
         this.read = read;
     }
 
-    /** For a call that must not wait for ever in an outage. */
+    /** Uses the session timeout if the call has no timeout, so that it does not wait forever in an outage. */
     Step<T> bounded() {
         if (request.timeout == null) request.timeout = request.link.timeout;
         return this;
@@ -26,7 +26,10 @@ public final class Step<T> {
 
     T call() { return call(started -> {}); }
 
-    /** {@code onStart} gets the call, so that another thread can give it up. */
+    /**
+     * Makes the call and waits for its result. {@code onStart} gets the call, so that another thread can
+     * withdraw it.
+     */
     T call(Consumer<Call> onStart) {
         var call = new Call(this);
         if (Thread.currentThread().isInterrupted() && !call.outlives) throw QuorateException.interrupted();

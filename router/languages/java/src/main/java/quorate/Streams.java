@@ -25,7 +25,7 @@ final class Streams {
         Metadata.Key.of("quorate-error-bin", Metadata.BINARY_BYTE_MARSHALLER);
     private static final Metadata.Key<String> AUTHORIZATION =
         Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
-    /** It is the same in all calls of a session. */
+    /** The header that a load balancer can hash. Its value is the same in all calls of a session. */
     static final Metadata.Key<String> AFFINITY =
         Metadata.Key.of("quorate-affinity", Metadata.ASCII_STRING_MARSHALLER);
     private static final MethodDescriptor.Marshaller<byte[]> BYTES = new MethodDescriptor.Marshaller<>() {
@@ -79,7 +79,10 @@ final class Streams {
         return call;
     }
 
-    /** Returns null if the call has ended well. {@code hint} says what to check after a hang-up. */
+    /**
+     * Converts a gRPC status to an error, or to null if the call has succeeded. {@code hint} says what to
+     * check after a hang-up.
+     */
     static QuorateException error(Endpoints.Connection carrier, Status status, Metadata trailers,
         String hint) {
         byte[] error = trailers.get(ERROR);

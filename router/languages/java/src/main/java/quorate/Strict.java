@@ -51,14 +51,14 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
- * Stands before Jackson's own readers of scalars, which take 5 for true and "" for null. Jackson's switches
+ * Wraps Jackson's own deserializers of scalars, which accept 5 as true and "" as null. Jackson's switches
  * against that would also refuse what its annotations write. {@link Reading} decides the doubtful cases.
  */
 final class Strict extends DelegatingDeserializer {
     private static final Pattern NUMBER = Pattern.compile("\\s*[-+]?\\d+(\\.\\d*)?\\s*");
     private static final String JACKSON = ObjectMapper.class.getPackageName().replace("databind", "");
     private final Settings settings;
-    /** For an array, that of its elements. */
+    /** The boxed type to read; for an array, the type of its elements. */
     private final Class<?> type;
     private final Kind kind;
     private final JsonFormat.Value format;
@@ -144,7 +144,7 @@ final class Strict extends DelegatingDeserializer {
                 return builder;
             }
 
-            /** Jackson counts OptionalInt and its kin as references. */
+            /** Jackson counts OptionalInt and similar types as references. */
             @Override
             public JsonDeserializer<?> modifyReferenceDeserializer(DeserializationConfig config,
                 ReferenceType type, BeanDescription bean, JsonDeserializer<?> it) {
@@ -189,7 +189,7 @@ final class Strict extends DelegatingDeserializer {
         if (token == JsonToken.VALUE_NUMBER_INT) {
             // The first Go client stored nanoseconds.
             if (type == Duration.class && !writesNumbers()) return Duration.ofNanos(in.getLongValue());
-            // Some versions of Jackson cut it to 32 bits.
+            // Some versions of Jackson truncate an AtomicLong to 32 bits.
             if (type == AtomicLong.class) return new AtomicLong(in.getLongValue());
         }
         Object value = token == JsonToken.VALUE_STRING ? date(in, context) : null;
@@ -268,7 +268,7 @@ final class Strict extends DelegatingDeserializer {
         var token = in.currentToken();
         boolean isText = token == JsonToken.VALUE_STRING;
         if (type.isEnum()) {
-            if (value == null) return !isText || !in.getText().isBlank(); // The program allows unknown ones.
+            if (value == null) return !isText || !in.getText().isBlank(); // Unknown constants are allowed.
             int ordinal = ((Enum<?>) value).ordinal();
             return isText ? !isNumber(in.getText()) : !token.isNumeric() || in.getLongValue() != ordinal;
         }

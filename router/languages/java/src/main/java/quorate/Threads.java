@@ -6,7 +6,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
-/** The threads of a client. Each kind of work has its own, so the program's callbacks delay no lease. */
+/** The threads of a client. Each kind of work has its own pool, so the program's callbacks delay no lease. */
 final class Threads {
     private static final int CALLBACKS_MAX = 64, SPARES_MAX = 16, ALARMS_MAX = 16, CHORES_MAX = 16;
     private static final ThreadLocal<Boolean> IS_CALLBACK = ThreadLocal.withInitial(() -> false);
@@ -15,9 +15,9 @@ final class Threads {
     /** One thread for sessions and calls. It never blocks, and never runs the program's code. */
     final ScheduledThreadPoolExecutor loop =
         new ScheduledThreadPoolExecutor(1, Workers.daemons("quorate-session"));
-    /** Tell the program of lost grants and of the session's state. */
+    /** The threads that notify the program of lost grants and of the session's state. */
     final Workers alarms = new Workers("quorate-alarm", ALARMS_MAX);
-    /** Open connections, and decode values that the client needs itself. */
+    /** The threads that open connections, and decode values that the client needs itself. */
     final Workers chores = new Workers("quorate-chore", CHORES_MAX);
     /** The program's executor; null if it has given none. */
     final Executor given;
@@ -39,15 +39,19 @@ final class Threads {
         }
     }
 
-    /** For cursors. It has a thread, so the first client makes it, before threads may run out. */
+    /**
+     * Returns the Cleaner that closes forgotten cursors. It needs a thread, so the first client creates it,
+     * before the process may run out of threads.
+     */
     static synchronized Cleaner cleaner() {
         if (cleaner == null) cleaner = Cleaner.create();
         return cleaner;
     }
 
     /**
-     * Completes a future, or runs a listener. It is {@code nested} if a callback has made its call. That one
-     * may be waiting for it, and so may all others, so it does not queue behind them.
+     * Runs a task that completes a future or calls a listener. The task is {@code nested} if its call was
+     * made from a callback. All running callbacks may be waiting for such tasks, so it does not queue behind
+     * them.
      */
     void callBack(Runnable task, boolean nested) {
         Runnable marked = () -> {
@@ -73,7 +77,10 @@ final class Threads {
 
     static boolean isInCallback() { return IS_CALLBACK.get(); }
 
-    /** Nothing is shut down, so that late calls get their error. Threads end when they are idle. */
+    /**
+     * Lets the threads exit once they are idle. No pool is shut down, so that late calls still get their
+     * error.
+     */
     void close() {
         loop.setKeepAliveTime(100, TimeUnit.MILLISECONDS);
         loop.allowCoreThreadTimeOut(true);

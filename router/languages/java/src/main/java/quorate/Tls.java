@@ -31,16 +31,25 @@ import java.util.stream.Stream;
 import javax.net.ssl.CertPathTrustManagerParameters;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Reads the files of TLS, and refuses certificates that a list in the CA's file revokes, however old. */
+/**
+ * Reads the TLS files, and rejects certificates that a revocation list (CRL) in the CA file revokes. Outdated
+ * lists still apply.
+ */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
-    /** A serial number with more bits names one certificate, even if its CA has several keys. */
+    /**
+     * A serial number with more bits than this is random. It identifies one certificate, even if its CA has
+     * several keys.
+     */
     private static final int COUNTED_BITS = 40;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> lists = new ArrayList<>();
     private final List<X509Certificate> cas = new ArrayList<>();
-    /** The certificate that was checked last. Java checks a chain from its CA down, with a copy of this. */
+    /**
+     * The certificate that was checked last. Java checks a chain from its CA down, with a clone of this
+     * checker.
+     */
     private X509Certificate above;
 
     private Tls() throws GeneralSecurityException { reader = CertificateFactory.getInstance("X.509"); }
@@ -63,7 +72,7 @@ final class Tls extends PKIXCertPathChecker {
     static byte[] read(String file) throws IOException {
         byte[] data = Files.readAllBytes(Path.of(file));
         var mark = BYTE_ORDER_MARK.matcher(new String(data, ISO_8859_1));
-        // What counts in the text is ASCII.
+        // The contents are ASCII, so dropping zero bytes decodes UTF-16.
         return mark.lookingAt() ? mark.replaceFirst("").replace("\0", "").getBytes(ISO_8859_1) : data;
     }
 
@@ -77,7 +86,7 @@ final class Tls extends PKIXCertPathChecker {
     private List<X509Certificate> certificates(byte[] pemOrDer) throws GeneralSecurityException {
         var found = new ArrayList<X509Certificate>();
         var blocks = blocks(pemOrDer, "CERTIFICATE");
-        // No text has that byte, and every list in DER has.
+        // PEM text never contains this byte, and every CRL in DER does.
         if (!blocks.isEmpty() && new String(pemOrDer, ISO_8859_1).indexOf(OBJECT_ID) >= 0) {
             throw new GeneralSecurityException("it has a part in DER format, which must be in PEM format");
         }
@@ -100,7 +109,10 @@ final class Tls extends PKIXCertPathChecker {
         return factory;
     }
 
-    /** Java reads only PKCS #8, which is a key of SEC 1 or PKCS #1 behind the name of its algorithm. */
+    /**
+     * Converts a SEC 1 or PKCS #1 key to PKCS #8, the only format that Java reads, by prefixing the
+     * identifier of its algorithm.
+     */
     private byte[] pkcs8(byte[] cert, byte[] key) throws GeneralSecurityException {
         var bare = blocks(key, "(?:EC|RSA) PRIVATE KEY");
         if (bare.isEmpty()) return key;
@@ -131,7 +143,10 @@ final class Tls extends PKIXCertPathChecker {
         above = certificate;
     }
 
-    /** A chain begins at any CA in the file. Java checks neither that one nor those above it. */
+    /**
+     * Checks the issuers above a certificate for revocation. A chain may begin at any CA in the file, and
+     * Java checks neither that CA nor those above it.
+     */
     private void checkAbove(X509Certificate lower, List<X509Certificate> left)
             throws CertPathValidatorException {
         for (var ca : List.copyOf(left)) {
@@ -159,7 +174,10 @@ final class Tls extends PKIXCertPathChecker {
         }
     }
 
-    /** Checks the signature, since a CA and its successor may have the same name. */
+    /**
+     * Whether the CA has issued the certificate. Checks the signature, since a CA and its successor may have
+     * the same name.
+     */
     private static boolean hasIssued(X509Certificate ca, X509Certificate certificate) {
         if (!ca.getSubjectX500Principal().equals(certificate.getIssuerX500Principal())) return false;
         try {

@@ -53,7 +53,7 @@ final class Untyped {
         return leaf.apply(node);
     }
 
-    /** A text to the program, and a date when it is written back. */
+    /** A node that the program sees as text, but that is written back as a date. */
     private static final class DateNode extends TextNode {
         DateNode(String text) { super(text); }
     }

@@ -18,8 +18,9 @@ import java.util.Arrays;
 import java.util.stream.Collectors;
 
 /**
- * Keys and values as the CBOR that all languages share. Its parts are Cbor, Forms, Losses, Reading, Shapes,
- * Sorting, Strict and Untyped. They use only what Jackson 2.13 has, since a framework may choose the version.
+ * Converts keys and values to and from the CBOR that all languages share. Its helpers are Cbor, Forms,
+ * Losses, Reading, Shapes, Sorting, Strict and Untyped. They use only what Jackson 2.13 has, since a
+ * framework may choose the version.
  */
 final class Values {
     static final int DEPTH_MAX = 16;
@@ -42,7 +43,8 @@ final class Values {
         var module = new SimpleModule("quorate") {
             @Override
             public void setupModule(SetupContext context) {
-                // Under its own name, it would make Jackson ignore a Jdk8Module that the program adds.
+                // Set up the Jdk8Module under our name. Under its own, Jackson would ignore one that the
+                // program adds.
                 new Jdk8Module().setupModule(context);
                 super.setupModule(context);
             }
@@ -54,7 +56,10 @@ final class Values {
         mapper.registerModules(new JavaTimeModule(), module);
     }
 
-    /** {@code byBytes}: keys and the like are found by their bytes, so they keep their first form. */
+    /**
+     * Returns the codec for a type. Set {@code byBytes} for keys and other data that the service finds by its
+     * bytes: such data keeps the forms of the first release.
+     */
     <T> Codec<T> codec(Type of, boolean byBytes) {
         var type = mapper.constructType(of);
         var any = byBytes || earlier ? mapper.writer().withAttribute(Forms.FIRST, true) : mapper.writer();

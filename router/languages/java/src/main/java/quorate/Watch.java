@@ -4,8 +4,8 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * The changes of a primitive, without a gap, from the moment at which it is returned. When its stream
- * breaks it goes on in a new one, or fails if it is still listing.
+ * The changes of a primitive, without a gap, from the moment at which it is returned. When its stream breaks
+ * it continues in a new one, or fails if it is still listing the initial contents.
  */
 public final class Watch<E> extends Cursor<E> {
     private final int told, asked;
@@ -13,7 +13,8 @@ public final class Watch<E> extends Cursor<E> {
     private volatile String position;
 
     /**
-     * Takes the numbers of the position in responses and in the request, and of the fields that it replaces.
+     * Starts the watch. The int arguments are field numbers: of the position in responses, of the position in
+     * the request, and of the request's fields that a position replaces.
      */
     Watch(Request request, Function<Fields, E> read, int told, int asked, int... starts) {
         super(request, read);
@@ -30,7 +31,10 @@ public final class Watch<E> extends Cursor<E> {
         }
     }
 
-    /** Where another watch can go on after the events that were returned: see {@link Option#position}. */
+    /**
+     * The position at which another watch can continue after the events that were returned: see
+     * {@link Option#position}.
+     */
     public Optional<String> position() { return Optional.ofNullable(position); }
 
     @Override
@@ -42,7 +46,10 @@ public final class Watch<E> extends Cursor<E> {
         position = response.optional(told, Codec.STR);
     }
 
-    /** If the watch's own position is refused, not the program's, the history that it followed is gone. */
+    /**
+     * Reports a refused position as compaction if it came from the watch itself, not from the program: the
+     * history that the watch followed is gone.
+     */
     @Override
     QuorateException reported(QuorateException error) {
         if (!hasBegun || !(error instanceof BadPositionException)) return error;

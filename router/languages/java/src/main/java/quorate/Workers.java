@@ -7,7 +7,7 @@ import java.util.concurrent.ThreadFactory;
 
 /**
  * A bounded pool of threads that never blocks or refuses. It keeps one thread until it is closed, so its
- * tasks also run in a process that can start no more. The pools of the JDK throw then.
+ * tasks also run in a process that cannot start more threads. The JDK's pools would throw in that case.
  */
 final class Workers implements Executor {
     private static final long IDLE_MILLIS = 10_000, PAUSE_MICROS = 1_000_000;
@@ -15,7 +15,7 @@ final class Workers implements Executor {
     private final ThreadFactory factory;
     private final int max;
     private int threads, idle;
-    /** Until then it starts no thread, since the system has refused one. */
+    /** The pool starts no thread until this time, since the system has refused one. */
     private long pauseUntil = Long.MIN_VALUE;
     private boolean isClosed;
 
@@ -24,13 +24,16 @@ final class Workers implements Executor {
         factory = daemons(name);
     }
 
-    /** Starts the thread that it keeps. Throws OutOfMemoryError if the system has none. */
+    /** Starts the pool's permanent thread. Throws OutOfMemoryError if the system refuses it. */
     synchronized void start() {
         factory.newThread(this::work).start();
         threads++;
     }
 
-    /** They get the class loader of this thread, and not that of whichever thread has them started. */
+    /**
+     * Returns a factory of daemon threads. They get the class loader of the current thread, not that of the
+     * thread that later starts them.
+     */
     static ThreadFactory daemons(String name) {
         var loader = Thread.currentThread().getContextClassLoader();
         return work -> {
@@ -61,7 +64,10 @@ final class Workers implements Executor {
     /** Whether another task would have to wait for one that runs. */
     synchronized boolean isFull() { return idle <= tasks.size() && !mayGrow(); }
 
-    /** Only a closed pool can lack other threads. Its client has no leases that could be held up. */
+    /**
+     * Handles a failure to start a thread. Returns false if no other thread can run the task, so the caller
+     * must. That happens only in a closed pool, whose client has no leases that could be delayed.
+     */
     private synchronized boolean leaveToOthers() {
         pauseUntil = Clock.now() + PAUSE_MICROS;
         if (threads == 1 && isClosed) return false;
@@ -73,7 +79,7 @@ final class Workers implements Executor {
         for (Runnable task; (task = next()) != null; ) runOrLog(task);
     }
 
-    /** For a thread or a timer that must go on, whatever happens. */
+    /** Runs a task and logs whatever it throws, for a thread or a timer that must keep running. */
     static void runOrLog(Runnable task) {
         try {
             task.run();
@@ -86,7 +92,7 @@ final class Workers implements Executor {
         }
     }
 
-    /** Returns null if the thread is to end. */
+    /** Waits for the next task. Returns null if the thread must exit. */
     private synchronized Runnable next() {
         for (boolean hasWaited = false; tasks.isEmpty(); hasWaited = true) {
             if (isClosed || hasWaited && idle > 0) {
@@ -96,17 +102,17 @@ final class Workers implements Executor {
             idle++;
             try {
                 wait(IDLE_MILLIS);
-            } catch (InterruptedException late) { // It was meant for a task that has ended.
+            } catch (InterruptedException late) { // The interrupt was meant for a task that has ended.
                 continue;
             } finally {
                 idle--;
             }
         }
-        Thread.interrupted(); // The same.
+        Thread.interrupted(); // Clears an interrupt that was meant for a task that has ended.
         return tasks.remove();
     }
 
-    /** Its threads end when they have nothing to do. Later tasks still run. */
+    /** Lets the threads exit when they have nothing to do. Later tasks still run. */
     synchronized void close() {
         isClosed = true;
         notifyAll();

@@ -14,7 +14,7 @@ final class Working<V> {
     private final Duration retryIn;
     private final Consumer<Task<V>> worker;
     private volatile boolean isStopped;
-    /** The latest call for a task. */
+    /** The latest call that takes a task. */
     private volatile Call taking;
 
     Working(Supplier<Step<Task<V>>> take, Duration retryIn, Consumer<Task<V>> worker) {
@@ -44,7 +44,7 @@ final class Working<V> {
         if (call != null) call.giveUp(new CancelledException("the worker was stopped", Retry.SAFE));
     }
 
-    /** Returns null if the worker is stopped first. */
+    /** Takes the next task. Returns null if the worker is stopped first. */
     private Task<V> next() {
         try {
             return take.get().call(call -> {
@@ -75,7 +75,10 @@ final class Working<V> {
         if (task.isValid()) report(task.step().complete());
     }
 
-    /** In an outage the call goes on in the background, so that the worker can stop. */
+    /**
+     * Completes or fails a task, and waits at most the session timeout. In an outage the call continues in
+     * the background, so that the worker can stop.
+     */
     private void report(Step<Boolean> outcome) {
         try {
             outcome.bounded().call();

@@ -3,7 +3,7 @@
  *
  * <p><b>Calls</b> have three forms: {@code map.put(k, v)} blocks, {@code map.async().put(k, v)} returns a
  * future, and {@code map.step().put(k, v)} is for {@link quorate.Quorate#transact}. They wait for the
- * cluster, for ever if need be. {@link quorate.Option#timeout} sets a limit. An interrupted call throws
+ * cluster, forever if necessary. {@link quorate.Option#timeout} sets a limit. An interrupted call throws
  * {@link quorate.CancelledException}, and the thread stays interrupted. Everything but a
  * {@link quorate.Cursor} may be shared among threads.
  *
