@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	alarmStep  = 100 * time.Millisecond
-	healthTime = time.Second
-	awaitedMax = 64
-	serving    = 1 // The status of a healthy node in grpc.health.v1.
+	alarmStep     = 100 * time.Millisecond
+	healthTime    = time.Second
+	awaitedMax    = 64
+	statusServing = 1 // The status of a healthy node in grpc.health.v1.
 
 	// The number of parallel health checks through a load balancer. It may send a check to the silent node,
 	// and the grants expire after only a few rounds of checks.
@@ -34,14 +34,14 @@ type awaitedPing struct {
 	waited time.Duration
 }
 
-func (a *alarm) expect(sent int64) {
+func (a *alarm) onPing(sent int64) {
 	if len(a.awaited) < awaitedMax {
 		a.awaited = append(a.awaited, awaitedPing{sent: sent})
 	}
 	wake(a.pinged)
 }
 
-func (a *alarm) answer(sent int64) {
+func (a *alarm) onAnswer(sent int64) {
 	a.awaited = slices.DeleteFunc(a.awaited, func(p awaitedPing) bool { return p.sent <= sent })
 }
 
@@ -54,13 +54,13 @@ func (l *link) firstAlarmTime() time.Duration {
 // watchPings abandons the connection if its pings get no healthy answer, but only once another node has
 // passed a health check.
 func (s *session) watchPings(c *connection) {
-	first, timeout := s.link.firstAlarmTime(), s.link.SessionTimeout
+	baseTime, timeout := s.link.firstAlarmTime(), s.link.SessionTimeout
 	for delay := delayMin; c.ctx.Err() == nil; {
 		isYoung := time.Since(c.openedAt) < timeout
 		if !isYoung {
-			s.alarmTime = first
+			s.alarmTime = baseTime
 		}
-		if waited, ok := s.age(c, 0); !ok {
+		if waited, ok := s.agePings(c, 0); !ok {
 			delay = delayMin
 			select {
 			case <-c.alarm.pinged:
@@ -69,14 +69,14 @@ func (s *session) watchPings(c *connection) {
 		} else if waited < s.alarmTime {
 			began := time.Now()
 			pause(c.ctx, min(alarmStep, s.alarmTime-waited))
-			s.age(c, min(time.Since(began), 2*alarmStep)) // A pause of the program does not count.
+			s.agePings(c, min(time.Since(began), 2*alarmStep)) // A pause of the program does not count.
 		} else if better := s.link.findServing(c.ctx, c.endpoint); better == nil {
 			delay = backOff(c.ctx, delay)
-		} else if waited, _ := s.age(c, 0); waited < s.alarmTime {
+		} else if waited, _ := s.agePings(c, 0); waited < s.alarmTime {
 			better.close()
 		} else {
 			if isYoung { // A false alarm fails the writes in flight, so wait longer next time.
-				s.alarmTime = min(2*s.alarmTime, max(first, timeout/3))
+				s.alarmTime = min(2*s.alarmTime, max(baseTime, timeout/3))
 			}
 			c.alarm.better = better
 			c.cancel(errAlarm)
@@ -84,33 +84,33 @@ func (s *session) watchPings(c *connection) {
 	}
 }
 
-// age adds time to the awaited pings, and returns how long the oldest has waited. It returns false if there
-// is none, or if an alarm cannot help.
-func (s *session) age(c *connection, passed time.Duration) (time.Duration, bool) {
+// agePings adds time to the awaited pings, and returns how long the oldest has waited. It returns false if
+// there is none, or if an alarm cannot help.
+func (s *session) agePings(c *connection, elapsed time.Duration) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(c.alarm.awaited) == 0 || !s.isMovable || s.ended != nil || c.isLeaving.Load() {
+	if len(c.alarm.awaited) == 0 || !s.isMovable || s.endErr != nil || c.isLeaving.Load() {
 		return 0, false
 	}
 	for i := range c.alarm.awaited {
-		c.alarm.awaited[i].waited += passed
+		c.alarm.awaited[i].waited += elapsed
 	}
 	return c.alarm.awaited[0].waited, true
 }
 
 // findServing returns a connection to the first other node that reports good health, or nil.
-func (l *link) findServing(ctx context.Context, current endpoint) (found *connection) {
-	all := l.resolve(ctx, current)
-	if len(all) > 1 {
-		all = slices.DeleteFunc(all, func(e endpoint) bool { return e == current })
+func (l *link) findServing(ctx context.Context, current endpoint) (healthy *connection) {
+	candidates := l.resolve(ctx, current)
+	if len(candidates) > 1 {
+		candidates = slices.DeleteFunc(candidates, func(e endpoint) bool { return e == current })
 	} else { // A single address may be a balancer, which picks a node for each affinity value.
-		all = slices.Repeat(all, balancerChecks)
+		candidates = slices.Repeat(candidates, balancerChecks)
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTime)
 	defer cancel()
 	var checks sync.WaitGroup
 	var mu sync.Mutex
-	for _, to := range all {
+	for _, to := range candidates {
 		checks.Go(func() {
 			c, err := l.dial(to)
 			if err != nil {
@@ -119,8 +119,8 @@ func (l *link) findServing(ctx context.Context, current endpoint) (found *connec
 			isServing := c.isServing(ctx)
 			mu.Lock()
 			defer mu.Unlock()
-			if isServing && found == nil {
-				found = c
+			if isServing && healthy == nil {
+				healthy = c
 				cancel()
 			} else {
 				c.close()
@@ -128,7 +128,7 @@ func (l *link) findServing(ctx context.Context, current endpoint) (found *connec
 		})
 	}
 	checks.Wait()
-	return found
+	return healthy
 }
 
 func (c *connection) isServing(ctx context.Context) bool {
@@ -140,5 +140,5 @@ func (c *connection) isServing(ctx context.Context) bool {
 		return false
 	}
 	f := new(reader).read(response)
-	return f.next() && f.number == firstField && f.bits == serving
+	return f.next() && f.number == firstField && f.bits == statusServing
 }

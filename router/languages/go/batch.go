@@ -35,9 +35,9 @@ type call struct {
 func (s *session) countStall(period time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stalled += period; s.weight <= weightMax/2 {
-		s.stalled = 0
-	} else if s.stalled > stallMax {
+	if s.stallTime += period; s.weight <= weightMax/2 {
+		s.stallTime = 0
+	} else if s.stallTime > stallMax {
 		wake(s.sendNow)
 	}
 }
@@ -47,13 +47,13 @@ func (s *session) countStall(period time.Duration) {
 func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte, *Error) {
 	c := &call{request: r, data: data, done: make(chan struct{})}
 	s.mu.Lock()
-	if s.ended != nil || r.lease != nil && r.lease.settled && r.method.ends {
+	if s.endErr != nil || r.lease != nil && r.lease.isEndConfirmed && r.method.ends {
 		s.mu.Unlock()
 		return nil, errUnsent
 	}
 	if r.needs.apiVersion > s.apiVersion {
 		s.mu.Unlock()
-		return nil, r.needs.unmet()
+		return nil, r.needs.unmetError()
 	}
 	r.prepare(false)
 	s.lastID++
@@ -78,12 +78,12 @@ func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte
 	}
 	if !s.giveUp(c) && !r.method.takes {
 		if r.method.reads {
-			return nil, s.cancelled(ctx, RetrySafe)
+			return nil, s.cancelledError(ctx, RetrySafe)
 		}
-		return nil, s.cancelled(ctx, RetryAmbiguous)
+		return nil, s.cancelledError(ctx, RetryAmbiguous)
 	}
 	if <-c.done; c.err != nil && c.err.Kind == ErrCancelled {
-		return nil, s.cancelled(ctx, c.err.Retry)
+		return nil, s.cancelledError(ctx, c.err.Retry)
 	}
 	return c.response, c.err
 }
@@ -97,10 +97,10 @@ func (s *session) enqueue(c *call) {
 	}
 }
 
-// cancelled returns the error for a call whose context has ended. The message names the current outage, if
-// any.
-func (s *session) cancelled(ctx context.Context, retry Retry) *Error {
-	err := cancelled(ctx, retry)
+// cancelledError returns the error for a call whose context has ended. The message names the current outage,
+// if any.
+func (s *session) cancelledError(ctx context.Context, retry Retry) *Error {
+	err := cancelledError(ctx, retry)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.outage != "" {
@@ -139,19 +139,19 @@ func (s *session) abandon(c *call) {
 	}
 }
 
-// recall marks a call as not sent, so that the next connection sends it again. The caller must hold s.mu.
-func (s *session) recall(c *call) {
-	*s.scale(c) -= c.weight
+// markUnsent marks a call as not sent, so that the next connection sends it again. The caller must hold s.mu.
+func (s *session) markUnsent(c *call) {
+	*s.weightCounter(c) -= c.weight
 	if c.weight = 0; c.isGivenUp {
 		s.abandon(c)
 	}
 }
 
-// scale returns the back-pressure counter that a call's weight is added to. Calls that wait for another call
-// have their own counter, so that they cannot hold back the call that would wake them.
-func (s *session) scale(c *call) *int {
+// weightCounter returns the back-pressure counter that a call's weight is added to. Calls that wait for
+// another call have their own counter, so that they cannot hold back the call that would wake them.
+func (s *session) weightCounter(c *call) *int {
 	if r := c.request; (r.method.takes || r.method.waits) && len(r.steps)+len(r.leases) == 0 {
-		return &s.taking
+		return &s.waitingWeight
 	}
 	return &s.weight
 }
@@ -160,14 +160,14 @@ func (s *session) scale(c *call) *int {
 // s.mu.
 func (s *session) finish(c *call, err *Error) {
 	delete(s.calls, c.id)
-	*s.scale(c) -= c.weight
+	*s.weightCounter(c) -= c.weight
 	c.request.settle(false, err)
 	c.err, c.data, c.request = err, nil, nil
 	close(c.done)
 }
 
 func (s *session) sendCalls(via *connection) {
-	for room := 0; ; {
+	for capacity := 0; ; {
 		select {
 		case <-s.sendNow:
 		case <-via.ctx.Done():
@@ -178,14 +178,14 @@ func (s *session) sendCalls(via *connection) {
 			return
 		}
 		runtime.Gosched() // Yield, so that runnable callers can add their calls to this message.
-		w := writer{data: make([]byte, 0, room)}
+		w := writer{data: make([]byte, 0, capacity)}
 		s.mu.Lock()
 		if via.isUsable() {
 			s.urgent = s.pack(&w, s.urgent, true)
 			s.queued = s.pack(&w, s.queued, false)
 		}
 		s.mu.Unlock()
-		if room = min(len(w.data), 16<<10); room > 0 && via.batch.SendMsg(w.data) != nil {
+		if capacity = min(len(w.data), 16<<10); capacity > 0 && via.batch.SendMsg(w.data) != nil {
 			return // The receiving goroutine reports the error.
 		}
 	}
@@ -194,9 +194,9 @@ func (s *session) sendCalls(via *connection) {
 // pack writes the calls that fit into a message, and returns the others.
 func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 	for i, c := range calls {
-		if c.request != nil && s.taking > takingMax && s.scale(c) == &s.taking {
+		if c.request != nil && s.waitingWeight > takingMax && s.weightCounter(c) == &s.waitingWeight {
 			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait to take, acquire or see a change", nil))
-		} else if s.calls[c.id] != nil && !urgent && s.weight > weightMax && s.stalled > stallMax {
+		} else if s.calls[c.id] != nil && !urgent && s.weight > weightMax && s.stallTime > stallMax {
 			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait for the cluster, which answers "+
 				"none of them; give calls a timeout, or make fewer at once", nil))
 		} else if s.calls[c.id] != nil {
@@ -213,7 +213,7 @@ func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 				putStr(w, callMethod, c.request.method.path)
 				putBytes(w, callRequest, c.data)
 				c.weight = len(c.data) + callWeight
-				*s.scale(c) += c.weight
+				*s.weightCounter(c) += c.weight
 			}
 			w.enclose(batchRequestCalls, start)
 		}
@@ -234,7 +234,7 @@ func (s *session) receiveResults(via *connection) error {
 		if f.number == batchResponseResults {
 			r := readResult(f.fields())
 			if c := s.calls[r.id]; c != nil && f.err == nil && r.repeat {
-				s.recall(c)
+				s.markUnsent(c)
 				s.leave(via)
 			} else if c != nil && f.err == nil {
 				s.complete(c, r)
@@ -249,11 +249,11 @@ func (s *session) receiveResults(via *connection) error {
 
 // complete ends a call with its result. The caller must hold s.mu.
 func (s *session) complete(c *call, r result) {
-	if s.scale(c) == &s.weight && (r.err == nil || r.err.Kind != ErrCancelled) {
-		s.stalled = 0
+	if s.weightCounter(c) == &s.weight && (r.err == nil || r.err.Kind != ErrCancelled) {
+		s.stallTime = 0
 	}
 	if c.isRepeated && c.request.method.ends {
-		r = afterRepetition(c.request.method, r)
+		r = fixRepeatedResult(c.request.method, r)
 	}
 	if c.response = r.response; r.err == nil && c.request.method.holds {
 		s.decoding.Add(1)

@@ -47,8 +47,9 @@ type method struct {
 	receives                  bool // It receives a message for a member of a group.
 	splits, position          int  // Field numbers: a list that may be split, and a watch's position.
 	options                   []parameter
-	compares                  *comparison           // Nil unless it looks for a value.
-	cursor                    func(*request) cursor // Nil unless it is a listing that can continue after a break.
+	compares                  *comparison // Nil unless it looks for a value.
+	// Nil unless it is a listing that can continue after a break.
+	cursor func(*request) cursor
 
 	since map[string]int64 // The API version of each option that is newer than the method.
 }
@@ -65,67 +66,69 @@ func (r *requirement) include(other requirement) {
 	}
 }
 
-func (r *requirement) unmet() *Error {
+func (r *requirement) unmetError() *Error {
 	return failure(ErrUpgradeNeeded, RetrySafe, fmt.Sprintf("the proxy or node is older than this client, and "+
 		"does not know the option %s of %s: upgrade it, or leave the option out", r.option, r.path), nil)
 }
 
-func putOptions(w *writer, of string, parameters []parameter, options []Option) {
+func putOptions(w *writer, owner string, parameters []parameter, options []Option) {
 	for _, o := range options {
-		at := slices.IndexFunc(parameters, func(p parameter) bool { return p.option == o.name })
-		if at < 0 && o.name != "" {
-			w.fail(invalid("%s has no option %s", of, o.name))
-		} else if at >= 0 && !putOption(w, parameters[at].number, parameters[at].kind, o.value) {
-			w.fail(invalid("%s of %s takes %s, not %T", o.name, of, parameters[at].kind, o.value))
+		index := slices.IndexFunc(parameters, func(p parameter) bool { return p.option == o.name })
+		if index < 0 && o.name != "" {
+			w.fail(invalid("%s has no option %s", owner, o.name))
+		} else if index >= 0 && !putOption(w, parameters[index].number, parameters[index].kind, o.value) {
+			w.fail(invalid("%s of %s takes %s, not %T", o.name, owner, parameters[index].kind, o.value))
 		}
 	}
 }
 
 func putOption(w *writer, n int, kind string, value any) bool {
-	switch it := reflect.ValueOf(value); {
+	switch v := reflect.ValueOf(value); {
 	case kind == "key":
 		putKey(w, n, value)
 	case kind == "value":
 		putValue(w, n, value)
 	case kind == "note": // A note is only for display, so it is repaired rather than rejected.
 		putStr(w, n, strings.ToValidUTF8(fmt.Sprintf("%.*s", noteRunes, value), "?"))
-	case kind == "int" && it.CanInt():
-		putInt(w, n, it.Int())
-	case (kind == "str" || kind == "bytes" || kind == "position") && it.Kind() == reflect.String:
-		putStr(w, n, it.String())
+	case kind == "int" && v.CanInt():
+		putInt(w, n, v.Int())
+	case (kind == "str" || kind == "bytes" || kind == "position") && v.Kind() == reflect.String:
+		putStr(w, n, v.String())
 	default:
 		return kind == "bool" && putAs(w, n, value, putBool) ||
 			kind == "bytes" && putAs(w, n, value, putBytes) ||
 			kind == "seconds" && putAs(w, n, value, putSeconds) ||
 			kind == "ReadLevel" && putAs(w, n, value, putReadLevel) ||
-			kind == "str" && putAs(w, n, value, func(w *writer, n int, all []string) { putList(w, n, all, putStr) })
+			kind == "str" && putAs(w, n, value, func(w *writer, n int, texts []string) {
+				putList(w, n, texts, putStr)
+			})
 	}
 	return true
 }
 
 func putAs[T any](w *writer, n int, value any, put func(*writer, int, T)) bool {
-	it, ok := value.(T)
+	typed, ok := value.(T)
 	if ok {
-		put(w, n, it)
+		put(w, n, typed)
 	}
 	return ok
 }
 
 // handle identifies the primitive or grant that calls are sent to.
 type handle struct {
-	link    *link
-	lease   *Lease
-	given   []Option
-	target  []byte
-	refused error
+	link          *link
+	lease         *Lease
+	targetOptions []Option
+	target        []byte
+	openErr       error
 }
 
 // open returns the handle of a primitive. If an option is invalid, the handle's calls return that error.
 func (h handle) open(name string, target []parameter, options []Option, arguments ...Option) handle {
 	var w writer
-	given := slices.Concat(h.given, options, arguments)
-	putOptions(&w, name, target, given)
-	return handle{link: h.link, given: given, target: w.data, refused: w.err}
+	allOptions := slices.Concat(h.targetOptions, options, arguments)
+	putOptions(&w, name, target, allOptions)
+	return handle{link: h.link, targetOptions: allOptions, target: w.data, openErr: w.err}
 }
 
 type request struct {
@@ -167,8 +170,8 @@ var errNoResult = failure(ErrNotApplied, RetryNever, "the step has no result: se
 
 func newStep[T any](h *handle, m *method, options []Option, get func(field, *T)) *Step[T] {
 	s := &Step[T]{request: request{link: h.link, lease: h.lease, method: m}, get: get}
-	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.refused, errNoResult
-	s.earlier = m.byBytes || h.link != nil && h.link.EarlierForms
+	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.openErr, errNoResult
+	s.earlierForms = m.byBytes || h.link != nil && h.link.EarlierForms
 	if m.compares != nil {
 		s.types = map[string]reflect.Type{}
 	}
@@ -234,17 +237,17 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 			return tooLarge(p.data)
 		}
 	}
-	var failed error
+	var firstErr error
 	for _, p := range parts {
 		from, response, err := s.send(ctx, p.data)
 		if err == nil && s.method.holds {
 			defer from.decoding.Done()
 		}
-		if err == nil && failed == nil {
+		if err == nil && firstErr == nil {
 			s.decode(from, response)
 		} else if _, isBool := any(&s.result).(*bool); isBool && err == errUnsent {
 			break // A call that returns a bool returns false if its grant has ended.
-		} else if failed == nil {
+		} else if firstErr == nil {
 			e := *err
 			if p.before > 0 && !s.method.reads {
 				e.Retry = RetryAmbiguous
@@ -254,12 +257,12 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 				e.Index += int64(p.before)
 				e.Message = fmt.Sprintf("the queue is full (the first %d members took effect)", e.Index)
 			}
-			if failed = &e; !s.method.ends {
+			if firstErr = &e; !s.method.ends {
 				break
 			}
 		}
 	}
-	return cmp.Or(failed, s.outcome.err)
+	return cmp.Or(firstErr, s.outcome.err)
 }
 
 func tooLarge(data []byte) error {
@@ -271,7 +274,7 @@ func tooLarge(data []byte) error {
 func (r *request) send(ctx context.Context, data []byte) (s *session, response []byte, err *Error) {
 	for {
 		if ctx.Err() != nil && !r.method.ends {
-			return nil, nil, cancelled(ctx, RetrySafe)
+			return nil, nil, cancelledError(ctx, RetrySafe)
 		}
 		for _, l := range r.leases { // A grant's id is valid only in its own session.
 			if l.link != r.link {
@@ -300,20 +303,21 @@ type part struct {
 	before int // The number of members in earlier parts.
 }
 
-// sift splits a message into the encoded fields whose number passes the test, and the remaining message.
-func sift(message []byte, test func(number int) bool) (chosen [][]byte, others []byte) {
+// splitFields splits a message into the encoded fields whose number passes the test, and the remaining
+// message.
+func splitFields(message []byte, test func(number int) bool) (chosen [][]byte, others []byte) {
 	for f := new(reader).read(message); f.next(); message = f.rest {
-		if whole := message[:len(message)-len(f.rest)]; test(f.number) {
-			chosen = append(chosen, whole)
+		if encoded := message[:len(message)-len(f.rest)]; test(f.number) {
+			chosen = append(chosen, encoded)
 		} else {
-			others = append(others, whole...)
+			others = append(others, encoded...)
 		}
 	}
 	return chosen, slices.Clip(others)
 }
 
 func (r *request) split() []part {
-	members, shared := sift(r.data, func(n int) bool { return n == r.method.splits })
+	members, shared := splitFields(r.data, func(n int) bool { return n == r.method.splits })
 	parts := []part{{data: shared}}
 	for i, member := range members {
 		if p := parts[len(parts)-1]; i-p.before == partMembers || i > 0 && len(p.data)+len(member) > partBytes {
@@ -345,35 +349,35 @@ func (h *Client) TransactAcrossGroups(ctx context.Context, steps ...AnyStep) err
 }
 
 func (h *Client) transact(ctx context.Context, steps []AnyStep, options ...Option) error {
-	all := newStep(&h.handle, &methodClient_Transact, options, func(f field, at *int) {
-		if r := readResult(f.fields()); *at >= len(steps) {
+	txn := newStep(&h.handle, &methodClient_Transact, options, func(f field, index *int) {
+		if r := readResult(f.fields()); *index >= len(steps) {
 			f.fail(failure(ErrProtocolError, RetryAmbiguous, "there are more results than steps", nil))
 		} else if r.err != nil {
-			steps[*at].reset(r.err)
+			steps[*index].reset(r.err)
 		} else {
-			steps[*at].reset(nil)
-			steps[*at].decode(f.session, r.response)
+			steps[*index].reset(nil)
+			steps[*index].decode(f.session, r.response)
 		}
-		*at++
+		*index++
 	})
 	for i, step := range steps {
-		r, start := step.reset(errNoResult), len(all.data)
+		r, start := step.reset(errNoResult), len(txn.data)
 		if r.link != h.link {
-			all.fail(invalid("step %d belongs to another client", i+1))
+			txn.fail(invalid("step %d belongs to another client", i+1))
 		}
 		if slices.ContainsFunc(r.leases, func(l *Lease) bool { return l.session.ctx.Err() != nil }) {
-			all.fail(&Error{Kind: ErrNotApplied, Retry: RetryNever, Index: int64(i), Message: errUnsent.Message})
+			txn.fail(&Error{Kind: ErrNotApplied, Retry: RetryNever, Index: int64(i), Message: errUnsent.Message})
 		}
-		if all.err != nil {
+		if txn.err != nil {
 			continue
 		}
-		data, err := r.asStep(ctx)
-		all.fail(err)
-		all.needs.include(r.needs)
-		putStr(&all.writer, callMethod, r.method.path)
-		putBytes(&all.writer, callRequest, data)
-		all.enclose(transactRequestSteps, start)
-		all.steps, all.leases = append(all.steps, r), append(all.leases, r.leases...)
+		data, err := r.encodeAsStep(ctx)
+		txn.fail(err)
+		txn.needs.include(r.needs)
+		putStr(&txn.writer, callMethod, r.method.path)
+		putBytes(&txn.writer, callRequest, data)
+		txn.enclose(transactRequestSteps, start)
+		txn.steps, txn.leases = append(txn.steps, r), append(txn.leases, r.leases...)
 	}
-	return all.do(ctx)
+	return txn.do(ctx)
 }

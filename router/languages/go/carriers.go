@@ -64,14 +64,14 @@ func (c *carriers) acquire(ctx context.Context) *carrier {
 func (c *carriers) redial() {
 	if c.fault != nil {
 		if c.failures++; c.failures >= failuresMax {
-			all := slices.Compact(slices.Sorted(slices.Values(c.route.addresses)))
-			c.endpoint = endpoint{address: all[(slices.Index(all, c.endpoint.address)+1)%len(all)]}
+			addresses := slices.Compact(slices.Sorted(slices.Values(c.route.addresses)))
+			c.endpoint = endpoint{address: addresses[(slices.Index(addresses, c.endpoint.address)+1)%len(addresses)]}
 		}
 	}
 	// The session's pings use another connection, so they would not show that this one has fallen silent.
 	period := max(10*time.Second, c.route.SessionTimeout)
-	checks := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: period, Timeout: period})
-	conn, err := c.route.connect(c.endpoint, checks)
+	keepAlive := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: period, Timeout: period})
+	conn, err := c.route.connect(c.endpoint, keepAlive)
 	c.dialedAt, c.fault = time.Now(), err
 	// After an error, keep the old carrier: the TLS files may be only partly renewed, and the old certificate
 	// may still work.

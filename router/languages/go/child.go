@@ -21,9 +21,9 @@ import (
 // program exits.
 type child struct {
 	*exec.Cmd
-	input io.Closer
-	life  context.Context
-	said  []byte
+	input    io.Closer
+	lifetime context.Context
+	logTail  []byte
 
 	address  string
 	isKilled bool
@@ -31,7 +31,7 @@ type child struct {
 
 // Write copies the child's log output to stderr, and keeps its tail for error messages.
 func (c *child) Write(text []byte) (int, error) {
-	c.said = append(c.said[max(0, len(c.said)-2048):], text...)
+	c.logTail = append(c.logTail[max(0, len(c.logTail)-2048):], text...)
 	// Write to the descriptor directly: with os.Stderr, SIGPIPE would end the program if stderr has no
 	// reader.
 	_, _ = syscall.Write(syscall.Stderr, text)
@@ -43,7 +43,9 @@ func (r *route) startChild(ctx context.Context) error {
 	c := &child{Cmd: exec.Command(program, "proxy", "--child", "--listen", "127.0.0.1:0")}
 	c.Stderr, c.WaitDelay = c, time.Second
 	c.Env = append(os.Environ(), "QUORATE_URL="+r.url, "QUORATE_PROXY_SECRET="+r.bearer)
-	c.Env = slices.DeleteFunc(c.Env, func(it string) bool { return strings.HasPrefix(it, "QUORATE_PROXY_SECRET_") })
+	c.Env = slices.DeleteFunc(c.Env, func(variable string) bool {
+		return strings.HasPrefix(variable, "QUORATE_PROXY_SECRET_")
+	})
 	// The proxy accepts token_file only as an environment variable.
 	if query := maps.Clone(r.query); query.Has("token_file") {
 		query.Del("token_file")
@@ -69,8 +71,8 @@ func (r *route) startChild(ctx context.Context) error {
 		return fmt.Errorf("cannot start `quorate proxy`: %w. Put the command of Quorate's Python package in "+
 			"PATH or QUORATE_PROGRAM, set QUORATE_PROXY, or use quorate+grpc://", err)
 	}
-	life, exited := context.WithCancelCause(context.Background())
-	c.life, r.child = life, c
+	lifetime, exited := context.WithCancelCause(context.Background())
+	c.lifetime, r.child = lifetime, c
 	go func() { exited(c.Wait()) }()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -81,18 +83,18 @@ func (r *route) startChild(ctx context.Context) error {
 			return nil
 		}
 	}
-	if c.stop(); c.life.Err() == nil {
+	if c.stop(); c.lifetime.Err() == nil {
 		return errors.New("the proxy did not start, and does not end")
 	} else if c.ProcessState.ExitCode() == 2 {
-		return invalid("the proxy refuses its settings: %s", bytes.TrimSpace(c.said))
+		return invalid("the proxy refuses its settings: %s", bytes.TrimSpace(c.logTail))
 	}
-	return fmt.Errorf("the proxy did not start (%v): %s", c.ProcessState, strings.TrimSpace(string(c.said)))
+	return fmt.Errorf("the proxy did not start (%v): %s", c.ProcessState, strings.TrimSpace(string(c.logTail)))
 }
 
 func (c *child) stop() {
 	if c != nil {
 		c.input.Close()
-		pause(c.life, closeTime)
+		pause(c.lifetime, closeTime)
 		c.kill()
 	}
 }
@@ -102,6 +104,6 @@ func (c *child) kill() {
 		c.isKilled = true
 		c.input.Close()  // If the child is a wrapper script, this stops the proxy that outlives it.
 		c.Process.Kill() // This fails harmlessly if the child has exited.
-		pause(c.life, closeTime)
+		pause(c.lifetime, closeTime)
 	}
 }

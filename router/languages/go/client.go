@@ -121,7 +121,7 @@ func (c Config) Connect(ctx context.Context, url string) (*Client, error) {
 		return nil, first.err
 	}
 	l.latest.Store(first)
-	go l.keep()
+	go l.keepConnected()
 	return &Client{handle{link: l}}, nil
 }
 
@@ -137,7 +137,7 @@ func (h *Client) Close() error {
 // Together returns a view of the client whose primitives are stored together, so that one transaction can
 // change them all. It shares the client's session.
 func (h *Client) Together(key string) *Client {
-	return &Client{handle{link: h.link, given: []Option{WithTogether(key)}}}
+	return &Client{handle{link: h.link, targetOptions: []Option{WithTogether(key)}}}
 }
 
 // State returns the state as of the latest ping. So a new client may be Suspended for a second.

@@ -39,11 +39,11 @@ func connect(t *testing.T, config Config) (context.Context, *Client) {
 	return t.Context(), c
 }
 
-func must[T any](it T, err error) T {
+func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return it
+	return value
 }
 
 func same[T any](t *testing.T, got, want T) {
@@ -102,7 +102,7 @@ func TestWaitingTakesHoldBackNoOtherCall(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	s, queue := c.link.latest.Load().session, QueueOf[int](c, "crowded")
 	s.mu.Lock()
-	s.taking, s.weight = takingMax, weightMax // Each limit has room for one more call.
+	s.waitingWeight, s.weight = takingMax, weightMax // Each limit has room for one more call.
 	s.mu.Unlock()
 	outcomes := make(chan error)
 	for range 2 {
@@ -117,7 +117,7 @@ func TestWaitsForEntriesHoldBackNoOtherCall(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	s, results := c.link.latest.Load().session, MapOf[string, int](c, "awaited")
 	s.mu.Lock()
-	s.taking, s.weight = takingMax, weightMax
+	s.waitingWeight, s.weight = takingMax, weightMax
 	s.mu.Unlock()
 	outcomes := make(chan error)
 	for range 2 {
@@ -132,7 +132,7 @@ func TestCallsAreRefusedRatherThanHeldBackBehindCallsThatGetNoAnswer(t *testing.
 	ctx, c := connect(t, Config{})
 	s, counter := c.link.latest.Load().session, c.Counter("stalled")
 	s.mu.Lock()
-	s.weight, s.stalled = weightMax+1, stallMax
+	s.weight, s.stallTime = weightMax+1, stallMax
 	s.mu.Unlock()
 	is(t, errorOf(counter.Increment(ctx)), ErrOverloaded)
 	s.mu.Lock()

@@ -31,13 +31,15 @@ type entries[K, V any] interface {
 	Replace(context.Context, K, V, int64, ...Option) (bool, error)
 }
 
-func computeEntry[K, V any](ctx context.Context, h entries[K, V], key K, f Change[V], o []Option) (V, error) {
+func computeEntry[K, V any](
+	ctx context.Context, h entries[K, V], key K, change Change[V], options []Option,
+) (V, error) {
 	read := func() (Entry[V], bool, error) { return h.Entry(ctx, key, Linearizable()) }
-	return compute(read, f, func(value V, revision int64) (bool, error) {
+	return compute(read, change, func(value V, revision int64) (bool, error) {
 		if revision == 0 {
-			return h.PutIfAbsent(ctx, key, value, o...)
+			return h.PutIfAbsent(ctx, key, value, options...)
 		}
-		return h.Replace(ctx, key, value, revision, o...)
+		return h.Replace(ctx, key, value, revision, options...)
 	})
 }
 

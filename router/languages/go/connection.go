@@ -65,12 +65,12 @@ func (l *link) dial(to endpoint) (*connection, error) {
 // openStream opens a gRPC stream and sends its first message. It calls the function that writes this message
 // only once it is connected.
 func openStream(
-	ctx context.Context, conn *grpc.ClientConn, path string, first func(*writer),
+	ctx context.Context, conn *grpc.ClientConn, path string, writeFirst func(*writer),
 ) (grpc.ClientStream, error) {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, path)
 	if err == nil {
 		var w writer
-		first(&w)
+		writeFirst(&w)
 		err = stream.SendMsg(w.data)
 	}
 	if err != nil && err != io.EOF { // After io.EOF, the next receive reports the reason.
@@ -143,7 +143,7 @@ func (c *connection) isUsable() bool { return c != nil && c.ctx.Err() == nil && 
 // fail abandons the connection, unless its node is leaving: the last results may still be in transit. While
 // the client closes, only io.EOF ends the connection.
 func (c *connection) fail(cause error) {
-	if closes := c.link.ctx.Err() != nil; closes && cause == io.EOF || !closes && !c.isLeaving.Load() {
+	if isClosing := c.link.ctx.Err() != nil; isClosing && cause == io.EOF || !isClosing && !c.isLeaving.Load() {
 		c.cancel(cause)
 	}
 }
@@ -179,11 +179,12 @@ func (s *session) reroute(c *connection, cause error) {
 
 // watchToken moves the session gracefully to a new connection once the token in the token file changes.
 func (s *session) watchToken(c *connection) {
-	shown, _ := metadata.FromOutgoingContext(c.ctx)
+	sent, _ := metadata.FromOutgoingContext(c.ctx)
 	for s.link.bearer == "" && s.link.bearerFile != "" && c.isUsable() {
 		pause(c.ctx, tokenTime)
 		// An unreadable file is reported when a connection needs it.
-		if now, err := s.link.headers(); err == nil && !slices.Equal(now[authorization], shown[authorization]) {
+		if current, err := s.link.headers(); err == nil &&
+			!slices.Equal(current[authorization], sent[authorization]) {
 			s.askToLeave(c)
 		}
 	}

@@ -67,7 +67,7 @@ func newLogCursor(r *request) cursor {
 func (c *logCursor) resume(ctx context.Context) ([]byte, error) {
 	info, err := c.log.Info(ctx, Linearizable())
 	if err == nil {
-		err = c.identify(ctx)
+		err = c.checkIdentity(ctx)
 	}
 	c.isResumed, c.isFresh = c.hasNext, true
 	if err != nil || c.isConsumer { // The service begins at a consumer's saved position.
@@ -75,13 +75,13 @@ func (c *logCursor) resume(ctx context.Context) ([]byte, error) {
 	}
 	options := c.request.method.options
 	from := options[slices.IndexFunc(options, func(p parameter) bool { return p.option == WithFrom(0).name })]
-	given, others := sift(c.request.data, func(n int) bool { return n == from.number })
-	if !c.hasNext && given != nil {
+	fromFields, others := splitFields(c.request.data, func(n int) bool { return n == from.number })
+	if !c.hasNext && fromFields != nil {
 		return c.request.data, nil
 	} else if !c.hasNext {
 		c.next, c.hasNext = info.Next, true
 	} else if info.First > c.next {
-		return nil, c.missed(info.First)
+		return nil, c.missedError(info.First)
 	}
 	w := writer{data: others}
 	putInt(&w, from.number, c.next)
@@ -98,7 +98,7 @@ func (c *logCursor) advance(ctx context.Context, response []byte, err error) (bo
 	}
 	// The log may have been replaced since resume checked it.
 	if c.isFresh && (c.isResumed || c.identity == nil) {
-		if err := c.identify(ctx); err != nil {
+		if err := c.checkIdentity(ctx); err != nil {
 			return false, err
 		}
 	}
@@ -113,20 +113,20 @@ func (c *logCursor) advance(ctx context.Context, response []byte, err error) (bo
 		return false, nil
 	} else if c.isResumed && index > c.next && !c.isConsumer {
 		// A new Tail stream would silently skip removed entries.
-		return false, c.missed(index)
+		return false, c.missedError(index)
 	}
 	c.next, c.hasNext, c.isResumed = index+1, true, false
 	return true, nil
 }
 
-func (c *logCursor) missed(first int64) error {
+func (c *logCursor) missedError(first int64) error {
 	text := fmt.Sprintf("%d entries of the log were removed before they were read", first-c.next)
 	return &Error{Kind: ErrEntriesMissed, Retry: RetryNever, Message: text, Index: first}
 }
 
-// identify checks whether the log was deleted or restored since the last check, so that its indexes now mean
-// other entries. An unbroken stream would notice that by itself.
-func (c *logCursor) identify(ctx context.Context) error {
+// checkIdentity checks whether the log was deleted or restored since the last check, so that its indexes now
+// mean other entries. An unbroken stream would notice that by itself.
+func (c *logCursor) checkIdentity(ctx context.Context) error {
 	position, _, err := c.log.Position(ctx)
 	if err != nil {
 		return err

@@ -30,32 +30,32 @@ func (r *route) resolve(ctx context.Context, failed endpoint) []endpoint {
 	ctx, cancel := context.WithTimeout(ctx, resolveTime)
 	defer cancel()
 	addresses := slices.Compact(slices.Sorted(slices.Values(r.addresses)))
-	found := make([][]endpoint, len(addresses))
+	byAddress := make([][]endpoint, len(addresses))
 	var lookups sync.WaitGroup
 	for i, address := range addresses {
-		lookups.Go(func() { found[i] = lookUp(ctx, address) })
+		lookups.Go(func() { byAddress[i] = lookUp(ctx, address) })
 	}
 	lookups.Wait()
-	all := slices.Concat(found...)
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	if at := slices.Index(all, failed); at >= 0 {
-		all = append(slices.Delete(all, at, at+1), failed)
+	endpoints := slices.Concat(byAddress...)
+	rand.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
+	if index := slices.Index(endpoints, failed); index >= 0 {
+		endpoints = append(slices.Delete(endpoints, index, index+1), failed)
 	}
-	return all
+	return endpoints
 }
 
 // lookUp returns an endpoint for each IP address of a host name. If the lookup fails, it returns the name
 // unresolved: gRPC then resolves it with a longer timeout, and reports the reason for a failure.
-func lookUp(ctx context.Context, address string) (found []endpoint) {
+func lookUp(ctx context.Context, address string) (endpoints []endpoint) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil && !isSocket(address) && net.ParseIP(host) == nil {
 		ips, _ := net.DefaultResolver.LookupHost(ctx, host)
 		for _, ip := range slices.Compact(slices.Sorted(slices.Values(ips))) {
-			found = append(found, endpoint{address, net.JoinHostPort(ip, port)})
+			endpoints = append(endpoints, endpoint{address, net.JoinHostPort(ip, port)})
 		}
 	}
-	if found == nil {
+	if endpoints == nil {
 		return []endpoint{{address: address}}
 	}
-	return found
+	return endpoints
 }

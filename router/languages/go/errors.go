@@ -80,7 +80,7 @@ func invalid(format string, arguments ...any) *Error {
 	return failure(ErrInvalidArgument, RetryNever, fmt.Sprintf(format, arguments...), nil)
 }
 
-func cancelled(ctx context.Context, retry Retry) *Error {
+func cancelledError(ctx context.Context, retry Retry) *Error {
 	cause := context.Cause(ctx)
 	// Add the cause only as text: the kind of a lost lease says nothing about this call.
 	if cause != ctx.Err() {
@@ -116,8 +116,8 @@ func receive(stream grpc.ClientStream) (data []byte, err error) {
 	if err = stream.RecvMsg(&data); err == nil || err == io.EOF {
 		return data, err
 	}
-	if found := stream.Trailer().Get(errorTrailer); len(found) > 0 {
-		return nil, readError(new(reader).read([]byte(found[0])))
+	if trailers := stream.Trailer().Get(errorTrailer); len(trailers) > 0 {
+		return nil, readError(new(reader).read([]byte(trailers[0])))
 	}
 	return nil, transportError(err)
 }

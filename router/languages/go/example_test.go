@@ -7,11 +7,11 @@ import (
 	"quorate"
 )
 
-func must[T any](it T, err error) T {
+func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return it
+	return value
 }
 
 func ExampleMap_Watch() {

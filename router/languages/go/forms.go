@@ -22,18 +22,18 @@ type comparison struct {
 	within, key, value int
 }
 
-// hasForms reports whether an equal value may be stored with other bytes. A program that reads values as any
-// sees exactly what is stored: null differs from a zero value, and 1 differs from 1.0.
-func hasForms(value any, isAny bool) bool {
-	switch it := value.(type) {
+// hasOtherForms reports whether an equal value may be stored with other bytes. A program that reads values as
+// any sees exactly what is stored: null differs from a zero value, and 1 differs from 1.0.
+func hasOtherForms(value any, isAny bool) bool {
+	switch typed := value.(type) {
 	case nil, Raw:
 		return false
 	case []byte:
-		return !isAny && len(it) == 0
+		return !isAny && len(typed) == 0
 	case string: // Null is read as the zero value, and a date as its text.
-		return !isAny && (it == "" || date.MatchString(it))
+		return !isAny && (typed == "" || date.MatchString(typed))
 	case bool, int, int64:
-		return !isAny && reflect.ValueOf(it).IsZero()
+		return !isAny && reflect.ValueOf(typed).IsZero()
 	case float64, []any, map[string]any:
 		return !isAny
 	}
@@ -41,33 +41,33 @@ func hasForms(value any, isAny bool) bool {
 		return true
 	}
 	data, err := Marshal(value)
-	return err == nil && !bytes.Equal(data, normal(reflect.TypeOf(value), Raw{null}))
+	return err == nil && !bytes.Equal(data, normalize(reflect.TypeOf(value), Raw{null}))
 }
 
 const null = 0xf6
 
 var date = regexp.MustCompile(`^\d{4}-\d\d-\d\dT`)
 
-// normal decodes data as the given type and encodes it again, so that all forms of a value get the same
+// normalize decodes data as the given type and encodes it again, so that all forms of a value get the same
 // bytes. It returns nil if the data does not fit the type.
-func normal(of reflect.Type, data Raw) Raw {
-	it := reflect.New(of)
-	if Unmarshal(data, it.Interface()) != nil {
+func normalize(typ reflect.Type, data Raw) Raw {
+	decoded := reflect.New(typ)
+	if Unmarshal(data, decoded.Interface()) != nil {
 		return nil
-	} else if form, err := Marshal(it.Elem().Interface()); err == nil {
+	} else if form, err := Marshal(decoded.Elem().Interface()); err == nil {
 		return form
 	}
 	return nil
 }
 
-// inStoredForms returns a copy of the request in which each value that it looks for is replaced by a stored
+// withStoredForms returns a copy of the request in which each value that it looks for is replaced by a stored
 // form of that value. If tried is not nil, it skips the forms in tried, and adds the ones that it finds.
-func (r *request) inStoredForms(ctx context.Context, tried map[string]bool) ([]byte, error) {
-	var failed firstError
+func (r *request) withStoredForms(ctx context.Context, tried map[string]bool) ([]byte, error) {
+	var firstErr firstError
 	replace := func(message []byte) []byte {
-		return edit(message, r.method.compares.value, func(expected []byte) []byte {
-			stored, err := r.storedForm(ctx, fieldOf(message, r.method.compares.key), expected, tried)
-			failed.fail(err)
+		return replaceFields(message, r.method.compares.value, func(expected []byte) []byte {
+			stored, err := r.findStoredForm(ctx, fieldOf(message, r.method.compares.key), expected, tried)
+			firstErr.fail(err)
 			return stored
 		})
 	}
@@ -75,19 +75,19 @@ func (r *request) inStoredForms(ctx context.Context, tried map[string]bool) ([]b
 	if r.method.compares.within == 0 {
 		data = replace(r.data)
 	} else {
-		data = edit(r.data, r.method.compares.within, replace)
+		data = replaceFields(r.data, r.method.compares.within, replace)
 	}
-	return data, failed.err
+	return data, firstErr.err
 }
 
-// storedForm reads the candidates, and returns the first untried one that decodes to the same value as
+// findStoredForm reads the candidates, and returns the first untried one that decodes to the same value as
 // expected but has other bytes. It returns expected if there is none.
-func (r *request) storedForm(ctx context.Context, key, expected Raw, tried map[string]bool) (Raw, error) {
-	of := r.types[string(expected)]
-	if of == nil {
+func (r *request) findStoredForm(ctx context.Context, key, expected Raw, tried map[string]bool) (Raw, error) {
+	typ := r.types[string(expected)]
+	if typ == nil {
 		return expected, nil
 	}
-	wanted := normal(of, expected)
+	wanted := normalize(typ, expected)
 	if wanted == nil {
 		return expected, nil
 	}
@@ -104,7 +104,7 @@ func (r *request) storedForm(ctx context.Context, key, expected Raw, tried map[s
 		} else if tried[string(stored)] || bytes.Equal(stored, expected) {
 			continue
 		}
-		if bytes.Equal(normal(of, stored), wanted) {
+		if bytes.Equal(normalize(typ, stored), wanted) {
 			if tried != nil {
 				tried[string(stored)] = true
 			}
@@ -118,31 +118,31 @@ func (r *request) storedForm(ctx context.Context, key, expected Raw, tried map[s
 func (s *Step[T]) compare(ctx context.Context) (err error) {
 	data, tried := s.data, map[string]bool{}
 	if s.method.compares.within != 0 {
-		if data, err = s.inStoredForms(ctx, nil); err != nil {
+		if data, err = s.withStoredForms(ctx, nil); err != nil {
 			return err
 		}
 		return s.call(ctx, data)
 	}
-	for known := -1; err == nil && known < len(tried); data, err = s.inStoredForms(ctx, tried) {
+	for triedCount := -1; err == nil && triedCount < len(tried); data, err = s.withStoredForms(ctx, tried) {
 		// Protobuf omits a false result, so found means true.
-		if known, err = len(tried), s.call(ctx, data); err != nil || s.found {
+		if triedCount, err = len(tried), s.call(ctx, data); err != nil || s.found {
 			return err
 		}
 	}
 	return err
 }
 
-// asStep returns the encoded request for use in a transaction, with its values in their stored forms. It
-// skips the search for stored forms if that needs a listing, which may be long.
-func (r *request) asStep(ctx context.Context) ([]byte, error) {
+// encodeAsStep returns the encoded request for use in a transaction, with its values in their stored forms.
+// It skips the search for stored forms if that needs a listing, which may be long.
+func (r *request) encodeAsStep(ctx context.Context) ([]byte, error) {
 	if r.err != nil || len(r.types) == 0 || r.method.compares.reader.lists {
 		return r.data, r.err
 	}
-	return r.inStoredForms(ctx, nil)
+	return r.withStoredForms(ctx, nil)
 }
 
-// edit returns a message in which change has replaced the bytes of each field n.
-func edit(message []byte, n int, change func([]byte) []byte) []byte {
+// replaceFields returns a message in which change has replaced the bytes of each field n.
+func replaceFields(message []byte, n int, change func([]byte) []byte) []byte {
 	var w writer
 	for f := new(reader).read(message); f.next(); message = f.rest {
 		if f.number == n {

@@ -16,15 +16,15 @@ type Lease struct {
 	ticket  []byte
 
 	// The session's mutex guards the rest.
-	until     int64
-	ended     error
-	settled   bool  // The service has confirmed that the grant has ended.
-	suspended int   // The number of transactions in progress that would end the grant.
-	extending int   // The number of timeout changes in progress.
-	extended  int64 // Answers to pings sent up to this time may not reflect the new timeout.
-	ctx       context.Context
-	cancel    context.CancelCauseFunc
-	timer     *time.Timer
+	until          int64
+	endErr         error
+	isEndConfirmed bool  // The service has confirmed that the grant has ended.
+	pendingEnds    int   // The number of transactions in progress that would end the grant.
+	pendingExtends int   // The number of timeout changes in progress.
+	extendedAt     int64 // Answers to pings sent up to this time may not reflect the new timeout.
+	ctx            context.Context
+	cancel         context.CancelCauseFunc
+	timer          *time.Timer
 
 	missedMessages bool // A Receive has lost its result, so the next node must deliver open messages again.
 }
@@ -36,7 +36,7 @@ func (s *session) hold(l *Lease) {
 	l.session, l.handle = s, handle{link: s.link, target: target.data, lease: l}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l.ended = s.ended; l.ended == nil {
+	if l.endErr = s.endErr; l.endErr == nil {
 		s.leases[l.held] = l
 	}
 }
@@ -111,13 +111,13 @@ func microseconds(n int64) time.Duration { return time.Duration(n) * time.Micros
 
 // check ends the lease if it has expired, and returns nil if it is valid.
 func (l *Lease) check(now int64) error {
-	if l.ended == nil && now >= l.until {
+	if l.endErr == nil && now >= l.until {
 		l.end(failure(ErrSessionLost, RetryNever, "the grant was taken away, or its time has run out", nil))
 	}
-	if l.suspended > 0 {
+	if l.pendingEnds > 0 {
 		return ErrReleased
 	}
-	return l.ended
+	return l.endErr
 }
 
 func (l *Lease) setUntil(until, now int64) {
@@ -128,17 +128,17 @@ func (l *Lease) setUntil(until, now int64) {
 	}
 }
 
-func (l *Lease) end(why error) {
-	if l.ended == nil {
-		l.ended = why
+func (l *Lease) end(cause error) {
+	if l.endErr == nil {
+		l.endErr = cause
 		delete(l.session.leases, l.held)
-		l.interrupt(why)
+		l.interrupt(cause)
 	}
 }
 
-func (l *Lease) interrupt(why error) {
+func (l *Lease) interrupt(cause error) {
 	if l.ctx != nil {
-		l.cancel(why)
+		l.cancel(cause)
 		l.timer.Stop()
 		l.ctx = nil
 	}
@@ -151,12 +151,12 @@ func (r *request) prepare(isStep bool) {
 		switch {
 		case r.limit != nil:
 			now := clock()
-			l.extending++
+			l.pendingExtends++
 			if *r.limit > 0 { // The service rejects a timeout of 0 or less.
 				l.setUntil(min(l.until, now+r.limit.Microseconds()/100*98), now)
 			}
 		case r.method.ends && isStep:
-			l.suspended++
+			l.pendingEnds++
 			l.interrupt(ErrReleased)
 		case r.method.ends:
 			l.end(ErrReleased)
@@ -172,20 +172,20 @@ func (r *request) settle(isStep bool, e *Error) {
 	for _, l := range r.leases {
 		switch {
 		case r.limit != nil:
-			l.extending--
-			l.extended = clock()
+			l.pendingExtends--
+			l.extendedAt = clock()
 			wake(l.session.pingNow)
 		case r.method.ends && isStep:
-			l.suspended--
+			l.pendingEnds--
 			if e == nil {
 				l.end(ErrReleased)
 				// The answer to a ping may have reported the release as a loss.
-				l.ended, l.settled = ErrReleased, true
+				l.endErr, l.isEndConfirmed = ErrReleased, true
 			} else if e.Retry != RetrySafe && e.Kind != ErrNotApplied && e.Kind != ErrInvalidArgument {
 				l.end(ErrReleased)
 			}
 		case r.method.ends && e == nil && r.method.splits == 0:
-			l.settled = true
+			l.isEndConfirmed = true
 		}
 	}
 	for _, step := range r.steps {

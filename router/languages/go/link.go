@@ -20,20 +20,20 @@ const (
 	childTime = 4 * time.Second // A child that opens no session in this time is replaced.
 
 	// The minimum timeout for one address, and the timeout for a whole round of addresses.
-	patienceMin, patienceMax = 2 * time.Second, 10 * time.Second
+	addressTimeoutMin, roundTimeout = 2 * time.Second, 10 * time.Second
 )
 
 // link is the state that a client and all its handles share. It opens a new connection whenever one is lost.
 type link struct {
 	route
-	ctx    context.Context
-	close  context.CancelFunc
-	closed chan struct{}
-	latest atomic.Pointer[attempt]
-	lostAt time.Time // When the latest connection was given up.
-	failed endpoint  // The endpoint of that connection.
+	ctx            context.Context
+	close          context.CancelFunc
+	closed         chan struct{}
+	latest         atomic.Pointer[attempt]
+	lostAt         time.Time // When the latest connection was given up.
+	failedEndpoint endpoint  // The endpoint of that connection.
 
-	returns returns
+	returns returnCounter
 }
 
 // attempt is the result of an attempt to connect: a connection, or the error that prevented it.
@@ -41,12 +41,12 @@ type attempt struct {
 	session    *session // If there is no connection: the session that awaits a takeover, if any.
 	connection *connection
 	err        *Error
-	refused    bool // Calls fail, rather than wait for the next attempt.
+	isRefused  bool // Calls fail, rather than wait for the next attempt.
 	replaced   chan struct{}
 }
 
-// keep serves one connection after another until the client is closed.
-func (l *link) keep() {
+// keepConnected serves one connection after another until the client is closed.
+func (l *link) keepConnected() {
 	a := l.latest.Load()
 	for delay := delayMin; l.ctx.Err() == nil; {
 		var better *connection
@@ -54,7 +54,7 @@ func (l *link) keep() {
 			if a.session.serve(c); time.Since(c.openedAt) > delayMax {
 				delay = delayMin
 			}
-			l.lostAt, l.failed, better = time.Now(), c.endpoint, c.alarm.better
+			l.lostAt, l.failedEndpoint, better = time.Now(), c.endpoint, c.alarm.better
 		}
 		if better != nil || delay == delayMin && a.session.awaitsTakeover() {
 			delay = min(2*delay, delayMax) // The grants are expiring, so the first attempt does not wait.
@@ -81,19 +81,20 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 		a.session = previous
 	}
 	var reasons []error
-	if old := l.child; better != nil {
-		reasons = append(reasons, a.open(ctx, better, patienceMax/time.Duration(len(l.addresses))))
+	if oldChild := l.child; better != nil {
+		reasons = append(reasons, a.open(ctx, better, roundTimeout/time.Duration(len(l.addresses))))
 	} else if ctx.Err() == nil {
-		all, err := l.endpoints(ctx, l.failed)
-		patience := patienceMax / time.Duration(max(1, len(all)))
-		if old != nil && old == l.child { // The child is already running, so it needs no time to start.
-			patience = childTime
+		endpoints, err := l.endpoints(ctx, l.failedEndpoint)
+		openTimeout := roundTimeout / time.Duration(max(1, len(endpoints)))
+		// The child is already running, so it needs no time to start.
+		if oldChild != nil && oldChild == l.child {
+			openTimeout = childTime
 		}
 		reasons = append(reasons, err)
-		for _, to := range all {
+		for _, to := range endpoints {
 			c, err := l.dial(to)
 			if err == nil {
-				err = a.open(ctx, c, patience)
+				err = a.open(ctx, c, openTimeout)
 			}
 			if reasons = append(reasons, err); err == nil || isRefusal(err) || ctx.Err() != nil {
 				break
@@ -103,14 +104,14 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 	if a.connection != nil {
 		return a
 	} else if ctx.Err() != nil {
-		a.err = cancelled(ctx, RetrySafe)
+		a.err = cancelledError(ctx, RetrySafe)
 	} else if last := reasons[len(reasons)-1]; isRefusal(last) && errors.As(last, &a.err) {
-		a.refused = time.Since(l.lostAt) > renewTime
+		a.isRefused = time.Since(l.lostAt) > renewTime
 	} else if last != nil {
 		a.err = failure(ErrUnavailable, RetrySafe, "no session could be opened", errors.Join(reasons...))
 	}
 	if a.session != nil {
-		a.session.missRound(a.refused)
+		a.session.onFailedRound(a.isRefused)
 	}
 	return a
 }
@@ -122,24 +123,24 @@ func isRefusal(err error) bool {
 // open takes the attempt's session over on that connection, or opens a new one. It closes a connection that
 // it does not keep. If the service answers only after the session has expired, open returns nil without a
 // connection.
-func (a *attempt) open(ctx context.Context, c *connection, patience time.Duration) error {
+func (a *attempt) open(ctx context.Context, c *connection, openTimeout time.Duration) error {
 	s, l, isTakeover := a.session, c.link, a.session.awaitsTakeover()
-	if patience = max(patience, patienceMin); isTakeover {
+	if openTimeout = max(openTimeout, addressTimeoutMin); isTakeover {
 		s.generation++
-		patience = min(patience, s.patience)
+		openTimeout = min(openTimeout, s.openTimeout)
 	} else {
 		s, a.session = newSession(l), nil
 	}
-	timer := time.AfterFunc(patience, func() { c.cancel(errSilent) })
+	timer := time.AfterFunc(openTimeout, func() { c.cancel(errSilent) })
 	defer timer.Stop()
 	defer context.AfterFunc(ctx, func() { c.cancel(nil) })()
 	stop := context.AfterFunc(s.ctx, func() { c.cancel(errSilent) })
 	first, err := c.open(s)
 	if err == nil {
 		if !isTakeover {
-			patience = microseconds(first.until - clock())
+			openTimeout = microseconds(first.until - clock())
 		}
-		timer.Reset(patience)
+		timer.Reset(openTimeout)
 		err = c.openCalls()
 	}
 	if stop(); err == nil {
@@ -156,13 +157,13 @@ func (a *attempt) open(ctx context.Context, c *connection, patience time.Duratio
 	return fmt.Errorf("%s: %w%s", c.endpoint, cmp.Or(context.Cause(c.ctx), err), l.hint(err))
 }
 
-// await returns an attempt whose connection takes calls. With once, it gives up when an attempt fails.
-func (l *link) await(ctx context.Context, once bool) (*attempt, *Error) {
+// await returns an attempt whose connection takes calls. With failFast, it gives up when an attempt fails.
+func (l *link) await(ctx context.Context, failFast bool) (*attempt, *Error) {
 	for old := l.latest.Load(); l.ctx.Err() == nil; {
 		a := l.latest.Load()
 		if a.connection.isUsable() && a.session.ctx.Err() == nil {
 			return a, nil
-		} else if (a.refused || once && a.err != nil) && a != old {
+		} else if (a.isRefused || failFast && a.err != nil) && a != old {
 			// Only a new failure counts: the credential files may have changed since the old attempt.
 			return nil, a.err
 		}
@@ -170,7 +171,7 @@ func (l *link) await(ctx context.Context, once bool) (*attempt, *Error) {
 		case <-a.replaced:
 		case <-l.ctx.Done():
 		case <-ctx.Done():
-			err := cancelled(ctx, RetrySafe)
+			err := cancelledError(ctx, RetrySafe)
 			if a.err != nil {
 				err.Message += fmt.Sprintf(" (%v)", a.err)
 			}

@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-func sample(ctx context.Context, of reflect.Type) reflect.Value {
+func sample(ctx context.Context, typ reflect.Type) reflect.Value {
 	counts := map[string]int64{"/a": 1}
-	for _, it := range []any{"/a", int64(1), time.Minute, []byte("a"), []string{"/a"}, counts, ctx} {
-		if reflect.TypeOf(it).AssignableTo(of) {
-			return reflect.ValueOf(it)
+	for _, value := range []any{"/a", int64(1), time.Minute, []byte("a"), []string{"/a"}, counts, ctx} {
+		if reflect.TypeOf(value).AssignableTo(typ) {
+			return reflect.ValueOf(value)
 		}
 	}
-	return reflect.Zero(of)
+	return reflect.Zero(typ)
 }
 
 // callAll calls the methods of a handle, and of the handles and grants that they return.
@@ -59,8 +59,8 @@ func callAll(t *testing.T, h reflect.Value, called *sync.Map) {
 			slices.Contains([]Kind{ErrInvalidArgument, ErrProtocolError, ErrOutcomeUnknown, ErrUnreadable, ErrFailed}, e.Kind) {
 			t.Error(name, err)
 		}
-		if it := results[0]; !it.IsZero() && it.MethodByName("Step").IsValid() {
-			callAll(t, it, called)
+		if result := results[0]; !result.IsZero() && result.MethodByName("Step").IsValid() {
+			callAll(t, result, called)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestTheServiceUnderstandsEveryMethod(t *testing.T) {
 	ctx, c := connect(t, Config{Namespace: "every"})
 	type S = string
 	var called sync.Map
-	var all sync.WaitGroup
+	var callers sync.WaitGroup
 	for _, h := range []any{
 		MapOf[S, int64](c, "a"), c.Counter("b"), c.Lock("c"), ValueOf[S](c, "d"), SetOf[S](c, "e"),
 		QueueOf[S](c, "f"), ElectionOf[S](c, "g"), ListOf[S](c, "h"), WorkQueueOf[S](c, "i"),
@@ -78,9 +78,9 @@ func TestTheServiceUnderstandsEveryMethod(t *testing.T) {
 		c.Barrier("r", WithParties(1)), c.IDGenerator("s"), LogOf[S](c, "t"), MachineOf[S, S](c, "u"),
 		TreeOf[S](c, "v"), KVOf[S, S](c, "w"), c.Etcd("x"), c.Locks([]S{"y", "z"}),
 	} {
-		all.Go(func() { callAll(t, reflect.ValueOf(h), &called) })
+		callers.Go(func() { callAll(t, reflect.ValueOf(h), &called) })
 	}
-	all.Wait()
+	callers.Wait()
 	source := string(must(os.ReadFile("handles_generated.go")))
 	for _, m := range regexp.MustCompile(`var method(\w+)_(\w+)`).FindAllStringSubmatch(source, -1) {
 		if _, ok := called.Load(strings.ToLower(m[1] + "." + m[2])); !ok && m[1] != "Client" {
@@ -89,8 +89,8 @@ func TestTheServiceUnderstandsEveryMethod(t *testing.T) {
 	}
 	is(t, c.Reach(ctx), nil)
 	same(t, must(c.Exists(ctx, "a")), true)
-	for it, err := range c.Primitives(ctx, WithPrefix("a")) {
-		same(t, must(it, err).Type, "map")
+	for primitive, err := range c.Primitives(ctx, WithPrefix("a")) {
+		same(t, must(primitive, err).Type, "map")
 	}
 	for _, err := range c.Namespaces(ctx) {
 		is(t, err, nil)

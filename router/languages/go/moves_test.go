@@ -71,8 +71,8 @@ func eventually(holds func() bool) {
 	}
 }
 
-// sent counts the calls that await their results.
-func sent(c *Client) (n int) {
+// countSent counts the calls that await their results.
+func countSent(c *Client) (n int) {
 	s := c.link.latest.Load().session
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +121,7 @@ func TestCallsThatWaitForGrantsContinue(t *testing.T) {
 			}
 			outcomes <- err
 		}()
-		eventually(func() bool { return sent(c) == cap(outcomes) })
+		eventually(func() bool { return countSent(c) == cap(outcomes) })
 		fail()
 		same(t, len(outcomes), 0)
 		same(t, []bool{must(grant.Release()), must(term.Release())}, []bool{true, true})
@@ -134,8 +134,8 @@ func TestCallsThatWaitForGrantsContinue(t *testing.T) {
 	})
 }
 
-// busy repeats work in several goroutines until during returns.
-func busy(during func(), work func()) {
+// runUnderLoad repeats work in several goroutines until during returns.
+func runUnderLoad(during func(), work func()) {
 	var workers sync.WaitGroup
 	var stops atomic.Bool
 	for range 8 {
@@ -158,7 +158,7 @@ func TestARollingRestartFailsNoCallAndLosesNoElement(t *testing.T) {
 	var seen sync.Map
 	waiting := make(chan error)
 	go func() { waiting <- errorOf(QueueOf[int](c, "empty").Take(ctx)) }()
-	busy(func() { restart(c) }, func() {
+	runUnderLoad(func() { restart(c) }, func() {
 		must(counter.Increment(ctx))
 		must(queue.Offer(ctx, offered.Add(1)))
 		if _, isKnown := seen.LoadOrStore(must(queue.Take(ctx)), true); !isKnown {
@@ -174,7 +174,7 @@ func TestNoWriteCountsTwiceAndNoLockHasTwoHolders(t *testing.T) {
 	throughFailures(t, func(t *testing.T, ctx context.Context, c *Client, fail func()) {
 		counter, lock := c.Counter("n"), c.Lock("lock")
 		var applied, unknown, holders atomic.Int64
-		busy(fail, func() {
+		runUnderLoad(fail, func() {
 			if _, err := counter.Increment(ctx); errors.Is(err, ErrOutcomeUnknown) {
 				unknown.Add(1)
 			} else {
@@ -207,7 +207,7 @@ func TestCallsThatAFrozenNodeSwallowsEndByTheirKind(t *testing.T) {
 		err := errorOf(c.Lock("unwanted").Acquire(short))
 		same(t, errors.Is(err, ErrCancelled) && RetryOf(err) == RetrySafe, true)
 	})
-	eventually(func() bool { return sent(c) == 4 })
+	eventually(func() bool { return countSent(c) == 4 })
 	cancel()
 	calls.Wait()
 	order(node, "thaw")
@@ -235,8 +235,8 @@ func pull[T any](t *testing.T, items iter.Seq2[T, error]) func() (T, error) {
 	next, stop := iter.Pull2(items)
 	t.Cleanup(stop)
 	return func() (T, error) {
-		it, err, _ := next()
-		return it, err
+		item, err, _ := next()
+		return item, err
 	}
 }
 
@@ -303,7 +303,7 @@ func TestAResumedLogReportsWhatItHasMissed(t *testing.T) {
 
 // resolveTo makes every host name resolve to 127.0.0.N for each given N. It replaces the global resolver,
 // which is safe because each test has its own process.
-func resolveTo(t *testing.T, lasts ...byte) {
+func resolveTo(t *testing.T, lastOctets ...byte) {
 	dns := must(net.ListenPacket("udp", "127.0.0.1:0"))
 	t.Cleanup(func() { dns.Close() })
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -317,9 +317,9 @@ func resolveTo(t *testing.T, lasts ...byte) {
 			}
 			question := query[12 : 12+slices.Index(query[12:], 0)+5]
 			answer := slices.Concat(query[:2], []byte{0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, question)
-			for _, last := range lasts {
+			for _, octet := range lastOctets {
 				if question[len(question)-3] == 1 { // The query asks for IPv4 addresses.
-					answer = append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 127, 0, 0, last)
+					answer = append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 127, 0, 0, octet)
 					answer[7]++
 				}
 			}
@@ -363,9 +363,9 @@ func TestManyGrantsMoveInSeveralMessages(t *testing.T) {
 	for held := range int64(3000) {
 		s.leases[held] = &Lease{held: held, ticket: make([]byte, 1000)}
 	}
-	messages, total := s.withClaims(writer{}), 0
+	messages, total := s.addClaims(writer{}), 0
 	for i, message := range messages {
-		claims, rest := sift(message, func(n int) bool { return n == openRequestClaims })
+		claims, rest := splitFields(message, func(n int) bool { return n == openRequestClaims })
 		total += len(claims)
 		same(t, len(rest) > 0, i < len(messages)-1)
 		same(t, len(message) < claimBytes+100, true)

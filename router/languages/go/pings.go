@@ -8,11 +8,11 @@ import (
 // promise is the service's answer to a ping. It says until when the program may rely on the session and on
 // each grant.
 type promise struct {
-	session, outage, trouble  string
-	state                     State
-	apiVersion, pinged, until int64
-	held, heldUntil           []int64
-	isMovable, isLeaving      bool
+	session, outage, trouble    string
+	state                       State
+	apiVersion, pingedAt, until int64
+	held, heldUntil             []int64
+	isMovable, isLeaving        bool
 }
 
 func (c *connection) nextPromise() (p promise, err error) {
@@ -34,7 +34,7 @@ func (c *connection) nextPromise() (p promise, err error) {
 		case openResponseApiVersion:
 			getInt(f, &p.apiVersion)
 		case openResponseClock:
-			getInt(f, &p.pinged)
+			getInt(f, &p.pingedAt)
 		case openResponseUntil:
 			getInt(f, &p.until)
 		case openResponseHeld:
@@ -58,14 +58,14 @@ func (s *session) receivePromise(c *connection) error {
 	if err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.accept(c, p)
+		s.applyPromise(c, p)
 	}
 	return err
 }
 
-// accept applies a promise: it renews the session and its grants. The caller must hold s.mu.
-func (s *session) accept(c *connection, p promise) {
-	if s.ended != nil {
+// applyPromise applies a promise: it renews the session and its grants. The caller must hold s.mu.
+func (s *session) applyPromise(c *connection, p promise) {
+	if s.endErr != nil {
 		return
 	}
 	now := clock()
@@ -78,13 +78,13 @@ func (s *session) accept(c *connection, p promise) {
 	for i, id := range p.held {
 		if l := s.leases[id]; l != nil {
 			l.missedMessages = false // The node has confirmed the claim.
-			if p.heldUntil[i] == 0 || l.extending == 0 && p.pinged > l.extended {
+			if p.heldUntil[i] == 0 || l.pendingExtends == 0 && p.pingedAt > l.extendedAt {
 				l.setUntil(p.heldUntil[i], now)
 			}
 		}
 	}
 	if p.trouble == "" {
-		c.alarm.answer(p.pinged)
+		c.alarm.onAnswer(p.pingedAt)
 	}
 	if p.isLeaving {
 		s.leave(c)
@@ -96,7 +96,7 @@ func (s *session) accept(c *connection, p promise) {
 func (s *session) writePing(w *writer) int64 {
 	now := clock()
 	for id, l := range s.leases {
-		if l.check(now); l.ended == nil {
+		if l.check(now); l.endErr == nil {
 			putInt(w, openRequestHeld, id)
 		}
 	}
@@ -119,14 +119,14 @@ func (s *session) firstPing() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writePing(&w)
-	return s.withClaims(w)
+	return s.addClaims(w)
 }
 
 func (s *session) sendPings(c *connection) {
 	period := min(time.Second, s.link.SessionTimeout/10)
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
-	for closes := false; !closes; {
+	for isClosing := false; !isClosing; {
 		select {
 		case <-ticker.C:
 			s.countStall(period)
@@ -137,11 +137,11 @@ func (s *session) sendPings(c *connection) {
 		var w writer
 		s.mu.Lock()
 		if sent := s.writePing(&w); s.isMovable {
-			c.alarm.expect(sent)
+			c.alarm.onPing(sent)
 		}
-		closes = s.ended != nil && s.link.ctx.Err() != nil
+		isClosing = s.endErr != nil && s.link.ctx.Err() != nil
 		s.mu.Unlock()
-		putBool(&w, openRequestClose, closes)
+		putBool(&w, openRequestClose, isClosing)
 		putBool(&w, openRequestWantsToLeave, c.wantsToLeave.Load())
 		if c.pings.SendMsg(w.data) != nil {
 			return // The receiving goroutine reports the error.

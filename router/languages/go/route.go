@@ -37,8 +37,8 @@ func (r *route) parse(text string) (err error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, path, _ := strings.Cut(rest, "/")
-	path = escape.ReplaceAllStringFunc(strings.TrimSuffix(path, "/"), func(it string) string {
-		decoded, _ := url.PathUnescape(it) // It cannot fail: the pattern matches only valid escapes.
+	path = percentEscape.ReplaceAllStringFunc(strings.TrimSuffix(path, "/"), func(escaped string) string {
+		decoded, _ := url.PathUnescape(escaped) // It cannot fail: the pattern matches only valid escapes.
 		return decoded
 	})
 	r.query, err = url.ParseQuery(query)
@@ -83,8 +83,8 @@ func (r *route) parse(text string) (err error) {
 	return nil
 }
 
-// escape matches a percent escape. Any other % in a namespace stays as it is, as in Python.
-var escape = regexp.MustCompile("%[[:xdigit:]]{2}")
+// percentEscape matches a percent escape. Any other % in a namespace stays as it is, as in Python.
+var percentEscape = regexp.MustCompile("%[[:xdigit:]]{2}")
 
 func isSocket(address string) bool { return strings.HasPrefix(address, "unix:") }
 
@@ -95,7 +95,7 @@ func (r *route) endpoints(ctx context.Context, failed endpoint) ([]endpoint, err
 		return r.resolve(ctx, failed), nil
 	} else if len(r.addresses) > 0 {
 		return []endpoint{{address: r.addresses[0]}}, nil
-	} else if r.child == nil || r.child.isKilled || r.child.life.Err() != nil {
+	} else if r.child == nil || r.child.isKilled || r.child.lifetime.Err() != nil {
 		if err := r.startChild(ctx); err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (r *route) connect(to endpoint, options ...grpc.DialOption) (_ *grpc.Client
 // hint returns advice for an error message if a port accepts the connection, but hangs up or does not speak
 // gRPC.
 func (r *route) hint(err error) string {
-	if !r.isDirect || !hangUp.MatchString(err.Error()) {
+	if !r.isDirect || !hangUpPattern.MatchString(err.Error()) {
 		return ""
 	} else if r.hasTLS {
 		return " (is it a --grpc port with TLS, and is the client's certificate valid and not revoked?)"
@@ -161,4 +161,4 @@ func (r *route) hint(err error) string {
 	return " (is it a --grpc port? One with TLS needs quorates+grpc://)"
 }
 
-var hangUp = regexp.MustCompile("draining|preface|frame|EOF|reset|broken pipe|ALPN|first record|remote error")
+var hangUpPattern = regexp.MustCompile("draining|preface|frame|EOF|reset|broken pipe|ALPN|first record|remote error")

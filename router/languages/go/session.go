@@ -30,27 +30,27 @@ type session struct {
 	decoding         sync.WaitGroup // Counts responses that may contain grants that are not in leases yet.
 
 	// Only the goroutine that opens connections changes these.
-	secret     []byte // Nil if the client uses a proxy.
-	generation int64
-	patience   time.Duration // The timeout for each address in the next round of a takeover.
-	alarmTime  time.Duration
+	secret      []byte // Nil if the client uses a proxy.
+	generation  int64
+	openTimeout time.Duration // The timeout for each address in the next round of a takeover.
+	alarmTime   time.Duration
 
-	mu             sync.Mutex
-	ended          error
-	until          int64
-	expiry         *time.Timer
-	isMovable      bool
-	isDetached     bool // The session has no connection, and waits for a takeover.
-	state          State
-	outage         string // Why the service reaches no node.
-	apiVersion     int64
-	leases         map[int64]*Lease
-	calls          map[int64]*call
-	urgent, queued []*call // Calls to send. Back-pressure holds back only the queued ones.
-	lastID         int64
-	weight, taking int
+	mu                    sync.Mutex
+	endErr                error
+	until                 int64
+	expiry                *time.Timer
+	isMovable             bool
+	isDetached            bool // The session has no connection, and waits for a takeover.
+	state                 State
+	outage                string // Why the service reaches no node.
+	apiVersion            int64
+	leases                map[int64]*Lease
+	calls                 map[int64]*call
+	urgent, queued        []*call // Calls to send. Back-pressure holds back only the queued ones.
+	lastID                int64
+	weight, waitingWeight int
 	// The time since a call that counts in weight was answered, or since weight was low.
-	stalled time.Duration
+	stallTime time.Duration
 }
 
 var errSilent = errors.New("the service did not answer in time")
@@ -123,10 +123,10 @@ func (s *session) end(why *Error) {
 }
 
 func (s *session) endLocked(why *Error) {
-	if s.ended != nil {
+	if s.endErr != nil {
 		return
 	}
-	s.ended, s.state, s.urgent, s.queued = why, Lost, nil, nil
+	s.endErr, s.state, s.urgent, s.queued = why, Lost, nil, nil
 	if s.cancel(); s.expiry != nil {
 		s.expiry.Stop()
 	}
@@ -148,5 +148,5 @@ func (s *session) isAlive() bool {
 	if clock() >= s.until {
 		s.endLocked(sessionLost(errSilent))
 	}
-	return s.ended == nil
+	return s.endErr == nil
 }

@@ -71,13 +71,13 @@ func (f *feed) next() (data []byte, err error) {
 		}
 	}
 	if f.session != nil {
-		err := f.session.cancelled(f.ctx, RetrySafe)
+		err := f.session.cancelledError(f.ctx, RetrySafe)
 		if f.fault != nil {
 			err.Message += fmt.Sprintf(" (%v)", f.fault)
 		}
 		return nil, err
 	}
-	return nil, cancelled(f.ctx, RetrySafe)
+	return nil, cancelledError(f.ctx, RetrySafe)
 }
 
 // receive returns the stream's next response that the program has not received yet.
@@ -117,9 +117,9 @@ func (f *feed) begin() (err error) {
 		}
 		f.arguments = arguments
 	}
-	a, refused := f.link.await(f.ctx, false)
-	if refused != nil {
-		return refused
+	a, awaitErr := f.link.await(f.ctx, false)
+	if awaitErr != nil {
+		return awaitErr
 	}
 	f.session, f.via = a.session, a.connection
 	ctx, cancel := context.WithCancel(f.via.feeds)
@@ -134,7 +134,7 @@ func (f *feed) begin() (err error) {
 		w.data = slices.Clone(target.data)
 		putStr(w, firstField, f.via.id)
 		w.enclose(firstField, 0)
-		_, rest := sift(target.rest, func(n int) bool {
+		_, rest := splitFields(target.rest, func(n int) bool {
 			return f.after != "" && slices.ContainsFunc(f.method.options, func(p parameter) bool {
 				return p.number == n && slices.Contains([]string{"After", "WithInitial", "WithRevision"}, p.option)
 			})
@@ -164,14 +164,14 @@ func (s *Step[T]) list(ctx context.Context) iter.Seq2[T, error] {
 func (s *Step[T]) watch(ctx context.Context) iter.Seq2[T, error] {
 	f := s.feed(ctx)
 	data, err := f.next()
-	used := false
+	wasIterated := false
 	return func(yield func(T, error) bool) {
-		if used && f.after == "" {
+		if wasIterated && f.after == "" {
 			err = invalid("this watch has ended without a position; make another")
-		} else if used {
+		} else if wasIterated {
 			data, err = f.next()
 		}
-		used = true
+		wasIterated = true
 		s.deliver(f, data, err, yield)
 	}
 }

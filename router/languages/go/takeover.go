@@ -24,7 +24,7 @@ func (s *session) detach(cause error) {
 		s.endLocked(sessionLost(cause))
 	}
 	if s.isAlive() {
-		s.state, s.isDetached, s.patience = Suspended, true, max(takeoverTime, s.link.SessionTimeout/10)
+		s.state, s.isDetached, s.openTimeout = Suspended, true, max(takeoverTime, s.link.SessionTimeout/10)
 	}
 	for _, c := range s.calls {
 		r := c.request
@@ -41,7 +41,7 @@ func (s *session) detach(cause error) {
 			}
 		}
 		if r.method.reads {
-			s.recall(c)
+			s.markUnsent(c)
 		} else if c.isGivenUp {
 			s.abandon(c)
 		}
@@ -61,9 +61,9 @@ func (s *session) awaitsTakeover() bool {
 	return s.isDetached && s.isAlive()
 }
 
-// withClaims adds the claims to a first ping, and returns as many messages as the claims need. The caller
+// addClaims adds the claims to a first ping, and returns as many messages as the claims need. The caller
 // must hold s.mu.
-func (s *session) withClaims(w writer) (messages [][]byte) {
+func (s *session) addClaims(w writer) (messages [][]byte) {
 	claimed := maps.Clone(s.leases)
 	for _, c := range s.calls {
 		if m := c.request.method; m.ends && (c.weight == 0 || m.repeats) {
@@ -99,17 +99,17 @@ func (s *session) attach(c *connection, first promise) *session {
 	} else if s.isDetached && !s.isAlive() {
 		return nil
 	}
-	s.isDetached, s.urgent, s.queued, s.stalled = false, nil, nil, 0
-	s.accept(c, first)
+	s.isDetached, s.urgent, s.queued, s.stallTime = false, nil, nil, 0
+	s.applyPromise(c, first)
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		switch call := s.calls[id]; {
 		case call.weight > 0 && !call.request.method.repeats:
 			s.finish(call, outcomeUnknown("the connection was lost"))
 		case call.weight == 0 && call.request.needs.apiVersion > s.apiVersion:
-			s.finish(call, call.request.needs.unmet())
+			s.finish(call, call.request.needs.unmetError())
 		default:
 			call.isRepeated = call.isRepeated || call.weight > 0
-			s.recall(call)
+			s.markUnsent(call)
 			s.enqueue(call)
 		}
 	}
@@ -117,10 +117,10 @@ func (s *session) attach(c *connection, first promise) *session {
 	return s
 }
 
-// missRound records a round in which no address took the session over, and doubles the timeout. Calls that
-// must not wait for the next round return to [link.await], which reports the reason.
-func (s *session) missRound(isRefused bool) {
-	s.patience = min(2*s.patience, patienceMax)
+// onFailedRound records a round in which no address took the session over, and doubles the timeout. Calls
+// that must not wait for the next round return to [link.await], which reports the reason.
+func (s *session) onFailedRound(isRefused bool) {
+	s.openTimeout = min(2*s.openTimeout, roundTimeout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.calls {
@@ -130,9 +130,9 @@ func (s *session) missRound(isRefused bool) {
 	}
 }
 
-// afterRepetition corrects the result of a repeated call that ends grants: its first attempt may already have
-// ended them.
-func afterRepetition(m *method, r result) result {
+// fixRepeatedResult corrects the result of a repeated call that ends grants: its first attempt may already
+// have ended them.
+func fixRepeatedResult(m *method, r result) result {
 	var answers []bool // Protobuf omits a single false result.
 	for f := new(reader).read(r.response); f.next(); {
 		if f.number == firstField {

@@ -26,15 +26,15 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	}
 	config := new(tls.Config)
 	if file("ca") != "" {
-		if err := trust(config, file("ca")); err != nil {
+		if err := trustCAs(config, file("ca")); err != nil {
 			return nil, err
 		}
 	}
 	if file("cert")+file("key") != "" {
-		cert, noCert := readFile(file("cert"))
-		key, noKey := readFile(cmp.Or(file("key"), file("cert")))
+		cert, certErr := readFile(file("cert"))
+		key, keyErr := readFile(cmp.Or(file("key"), file("cert")))
 		pair, err := tls.X509KeyPair(cert, key)
-		if err = cmp.Or(noCert, noKey, err); err != nil {
+		if err = cmp.Or(certErr, keyErr, err); err != nil {
 			return nil, err
 		}
 		config.Certificates = []tls.Certificate{pair}
@@ -54,12 +54,12 @@ func readFile(name string) ([]byte, error) {
 	return data, err
 }
 
-// trust makes config accept certificates that the CAs in a file have signed, unless a revocation list (CRL)
-// in that file revokes them. Outdated lists still apply.
-func trust(config *tls.Config, file string) error {
+// trustCAs makes config accept certificates that the CAs in a file have signed, unless a revocation list
+// (CRL) in that file revokes them. Outdated lists still apply.
+func trustCAs(config *tls.Config, file string) error {
 	text, err := readFile(file)
 	config.RootCAs = x509.NewCertPool()
-	if ca, notDER := x509.ParseCertificate(text); notDER == nil {
+	if ca, derErr := x509.ParseCertificate(text); derErr == nil {
 		config.RootCAs.AddCert(ca)
 	} else if !config.RootCAs.AppendCertsFromPEM(text) {
 		return cmp.Or(err, fmt.Errorf("%s has no certificate", file))
@@ -81,18 +81,18 @@ func trust(config *tls.Config, file string) error {
 			"which `openssl ca -gencrl` writes if its configuration sets crlnumber", file)
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		shown := slices.Concat(state.VerifiedChains...)
+		chain := slices.Concat(state.VerifiedChains...)
 		// A verified chain may end at any CA in the file, even one whose issuer is revoked. So add those
 		// issuers.
-		for at := 0; at < len(shown); at++ {
+		for i := 0; i < len(chain); i++ {
 			for _, ca := range cas {
-				if !slices.ContainsFunc(shown, ca.Equal) && hasIssued(ca, shown[at]) {
-					shown = append(shown, ca)
+				if !slices.ContainsFunc(chain, ca.Equal) && hasIssued(ca, chain[i]) {
+					chain = append(chain, ca)
 				}
 			}
 		}
 		for _, list := range lists {
-			if err := checkList(list, shown, slices.Concat(cas, shown), file); err != nil {
+			if err := checkCRL(list, chain, slices.Concat(cas, chain), file); err != nil {
 				return err
 			}
 		}
@@ -103,24 +103,27 @@ func trust(config *tls.Config, file string) error {
 
 // A serial number with more bits than this is random. It identifies one certificate, even if its CA has
 // several keys.
-const countedBits = 40
+const sequentialSerialBits = 40
 
-// checkList fails if the revocation list revokes a certificate of the chain. It also fails if the CA has not
+// checkCRL fails if the revocation list revokes a certificate of the chain. It also fails if the CA has not
 // signed the list, since a revoked certificate may then be missing from it.
-func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file string) error {
+func checkCRL(list *x509.RevocationList, chain, cas []*x509.Certificate, file string) error {
 	signer := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
 		return isSameName(ca.Subject, list.Issuer) &&
 			ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
 	})
-	for _, one := range shown {
-		isOne := func(it x509.RevocationListEntry) bool { return it.SerialNumber.Cmp(one.SerialNumber) == 0 }
-		if !isSameName(one.Issuer, list.Issuer) {
+	for _, cert := range chain {
+		revokesCert := func(entry x509.RevocationListEntry) bool {
+			return entry.SerialNumber.Cmp(cert.SerialNumber) == 0
+		}
+		if !isSameName(cert.Issuer, list.Issuer) {
 			continue
 		} else if signer < 0 {
 			return fmt.Errorf("%s has a list of revoked certificates that its CA has not signed; copy it anew",
 				file)
-		} else if slices.ContainsFunc(list.RevokedCertificateEntries, isOne) &&
-			(hasIssued(cas[signer], one) || one.SerialNumber.BitLen() > countedBits) && !hasIssued(one, one) {
+		} else if slices.ContainsFunc(list.RevokedCertificateEntries, revokesCert) &&
+			(hasIssued(cas[signer], cert) || cert.SerialNumber.BitLen() > sequentialSerialBits) &&
+			!hasIssued(cert, cert) {
 			return errors.New("the node's certificate was revoked")
 		}
 	}
@@ -129,10 +132,10 @@ func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file s
 
 // hasIssued reports whether the CA has issued the certificate. It checks the signature, since a CA and its
 // successor may have the same name.
-func hasIssued(ca, one *x509.Certificate) bool {
-	return isSameName(ca.Subject, one.Issuer) &&
-		ca.CheckSignature(one.SignatureAlgorithm, one.RawTBSCertificate, one.Signature) == nil
+func hasIssued(ca, cert *x509.Certificate) bool {
+	return isSameName(ca.Subject, cert.Issuer) &&
+		ca.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil
 }
 
 // isSameName compares two names regardless of string type and letter case, as in RFC 5280, section 7.1.
-func isSameName(one, other pkix.Name) bool { return strings.EqualFold(one.String(), other.String()) }
+func isSameName(a, b pkix.Name) bool { return strings.EqualFold(a.String(), b.String()) }

@@ -64,8 +64,8 @@ func Stale(age time.Duration) Option { return WithRead(ReadLevel{Stale: &age}) }
 // math.MaxInt64, a map with bool or float keys, and a zone whose offset is not whole minutes below a day.
 func Marshal(value any) (Raw, error) { return marshal(value, false) }
 
-func marshal(value any, earlier bool) (Raw, error) {
-	data, err := values.Encode(value, earlier)
+func marshal(value any, earlierForms bool) (Raw, error) {
+	data, err := values.Encode(value, earlierForms)
 	if err != nil {
 		return nil, failure(ErrInvalidArgument, RetryNever, "the value cannot be stored", err)
 	}

@@ -14,7 +14,7 @@ import (
 type bytesCodec struct{}
 
 func (bytesCodec) Name() string                        { return "proto" }
-func (bytesCodec) Marshal(it any) ([]byte, error)      { return it.([]byte), nil }
+func (bytesCodec) Marshal(value any) ([]byte, error)   { return value.([]byte), nil }
 func (bytesCodec) Unmarshal(data []byte, to any) error { *to.(*[]byte) = data; return nil }
 
 // firstError keeps the first of several errors.
@@ -29,9 +29,9 @@ func (e *firstError) fail(err error) {
 // writer encodes a message of Protocol Buffers.
 type writer struct {
 	firstError
-	data    []byte
-	leases  []*Lease // The grants that the message names.
-	earlier bool     // See Config.EarlierForms.
+	data         []byte
+	leases       []*Lease // The grants that the message names.
+	earlierForms bool     // See Config.EarlierForms.
 	// The Go types of the values that may be stored in other forms, keyed by their encoded bytes. Nil if the
 	// call compares no values.
 	types map[string]reflect.Type
@@ -47,24 +47,24 @@ func (w *writer) enclose(n, start int) {
 	w.data = slices.Insert(w.data, start, protowire.AppendVarint(head, uint64(len(w.data)-start))...)
 }
 
-func putInt(w *writer, n int, it int64) {
-	w.data = protowire.AppendVarint(w.tag(n, protowire.VarintType), uint64(it))
+func putInt(w *writer, n int, value int64) {
+	w.data = protowire.AppendVarint(w.tag(n, protowire.VarintType), uint64(value))
 }
 
-func putBytes(w *writer, n int, it []byte) {
-	w.data = protowire.AppendBytes(w.tag(n, protowire.BytesType), it)
+func putBytes(w *writer, n int, value []byte) {
+	w.data = protowire.AppendBytes(w.tag(n, protowire.BytesType), value)
 }
 
-func putStr(w *writer, n int, it string) {
-	w.data = protowire.AppendString(w.tag(n, protowire.BytesType), it)
+func putStr(w *writer, n int, value string) {
+	w.data = protowire.AppendString(w.tag(n, protowire.BytesType), value)
 }
 
-func putBool(w *writer, n int, it bool)         { putInt(w, n, int64(protowire.EncodeBool(it))) }
-func putPosition(w *writer, n int, it Position) { putStr(w, n, string(it)) }
+func putBool(w *writer, n int, value bool)         { putInt(w, n, int64(protowire.EncodeBool(value))) }
+func putPosition(w *writer, n int, value Position) { putStr(w, n, string(value)) }
 
-func putSeconds(w *writer, n int, it time.Duration) {
-	seconds := it.Seconds()
-	if it == Forever {
+func putSeconds(w *writer, n int, value time.Duration) {
+	seconds := value.Seconds()
+	if value == Forever {
 		seconds = math.Inf(1)
 	}
 	w.data = protowire.AppendFixed64(w.tag(n, protowire.Fixed64Type), math.Float64bits(seconds))
@@ -72,17 +72,17 @@ func putSeconds(w *writer, n int, it time.Duration) {
 
 // putKey writes a key. It always uses the forms of release 0.1.0, since an entry is found by the bytes of its
 // key.
-func putKey[K any](w *writer, n int, it K) { putCBOR(w, n, it, true) }
+func putKey[K any](w *writer, n int, value K) { putCBOR(w, n, value, true) }
 
-func putValue[V any](w *writer, n int, it V) {
-	data := putCBOR(w, n, it, w.earlier)
-	if _, isAny := any(new(V)).(*any); w.types != nil && hasForms(it, isAny) {
-		w.types[string(data)] = reflect.TypeOf(it)
+func putValue[V any](w *writer, n int, value V) {
+	data := putCBOR(w, n, value, w.earlierForms)
+	if _, isAny := any(new(V)).(*any); w.types != nil && hasOtherForms(value, isAny) {
+		w.types[string(data)] = reflect.TypeOf(value)
 	}
 }
 
-func putCBOR(w *writer, n int, it any, earlier bool) Raw {
-	data, err := marshal(it, earlier)
+func putCBOR(w *writer, n int, value any, earlierForms bool) Raw {
+	data, err := marshal(value, earlierForms)
 	w.fail(err)
 	putBytes(w, n, data)
 	return data
@@ -99,20 +99,20 @@ func putHeld[G interface{ asLease() *Lease }](w *writer, n int, grant G) {
 	}
 }
 
-func putOptional[T any](w *writer, n int, it *T, put func(*writer, int, T)) {
-	if it != nil {
-		put(w, n, *it)
+func putOptional[T any](w *writer, n int, value *T, put func(*writer, int, T)) {
+	if value != nil {
+		put(w, n, *value)
 	}
 }
 
-func putList[T any](w *writer, n int, all []T, put func(*writer, int, T)) {
-	for _, it := range all {
-		put(w, n, it)
+func putList[T any](w *writer, n int, items []T, put func(*writer, int, T)) {
+	for _, item := range items {
+		put(w, n, item)
 	}
 }
 
-func putDict[K comparable, V any](w *writer, n int, all map[K]V, put func(*writer, int, Pair[K, V])) {
-	for key, value := range all {
+func putDict[K comparable, V any](w *writer, n int, entries map[K]V, put func(*writer, int, Pair[K, V])) {
+	for key, value := range entries {
 		put(w, n, Pair[K, V]{key, value})
 	}
 }
@@ -175,9 +175,9 @@ func getValue[V any](f field, to *V)    { f.fail(Unmarshal(f.data, to)) }
 
 func getKey[K any](f field, to *K) {
 	getValue(f, to)
-	if open, ok := any(to).(*any); ok {
-		if data, ok := (*open).([]byte); ok {
-			*open = Bytes(data) // A slice cannot be the key of a map.
+	if untyped, ok := any(to).(*any); ok {
+		if data, ok := (*untyped).([]byte); ok {
+			*untyped = Bytes(data) // A slice cannot be the key of a map.
 		}
 	}
 }
@@ -218,10 +218,10 @@ func getDict[K comparable, V any](get func(field, *Pair[K, V])) func(field, *map
 			*to = map[K]V{}
 		}
 		var pair Pair[K, V]
-		own := reader{session: f.session}
-		if get(field{reader: &own, data: f.data}, &pair); own.err == nil {
+		entryReader := reader{session: f.session}
+		if get(field{reader: &entryReader, data: f.data}, &pair); entryReader.err == nil {
 			(*to)[pair.Key] = pair.Value
 		}
-		f.fail(own.err)
+		f.fail(entryReader.err)
 	}
 }

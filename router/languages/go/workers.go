@@ -34,18 +34,18 @@ const (
 func (h WorkQueue[V]) Serve(
 	ctx context.Context, handle func(context.Context, *Task[V]) error, options ...Option,
 ) error {
-	first, isPause := firstPause, func(o Option) bool { return o.name == WithRetryIn(0).name }
+	initialPause, isPause := firstPause, func(o Option) bool { return o.name == WithRetryIn(0).name }
 	for _, o := range options {
 		if isPause(o) {
-			first = o.value.(time.Duration)
+			initialPause = o.value.(time.Duration)
 		}
 	}
-	if first < 0 {
-		return invalid("WithRetryIn of Serve is %v; choose 0 or more", first)
+	if initialPause < 0 {
+		return invalid("WithRetryIn of Serve is %v; choose 0 or more", initialPause)
 	}
 	for task, err := range h.Work(ctx, slices.DeleteFunc(slices.Clone(options), isPause)...) {
 		if err == nil {
-			task.serve(ctx, handle, first)
+			task.serve(ctx, handle, initialPause)
 		} else if ctx.Err() == nil {
 			return err
 		}
@@ -53,14 +53,16 @@ func (h WorkQueue[V]) Serve(
 	return nil
 }
 
-func (h *Task[V]) serve(ctx context.Context, handle func(context.Context, *Task[V]) error, first time.Duration) {
+func (h *Task[V]) serve(
+	ctx context.Context, handle func(context.Context, *Task[V]) error, initialPause time.Duration,
+) {
 	finish := h.Complete
 	if err := h.run(ctx, handle); err != nil && ctx.Err() != nil {
 		return // Work releases the task.
 	} else if err != nil {
 		slog.Warn("quorate: a task failed", "id", h.ID, "attempt", h.Attempt, "error", err)
 		finish = func(ctx context.Context) (bool, error) {
-			return h.Fail(ctx, WithRetryIn(pauseAfter(h.Attempt, first)), WithError(fmt.Sprint(err)))
+			return h.Fail(ctx, WithRetryIn(pauseAfter(h.Attempt, initialPause)), WithError(fmt.Sprint(err)))
 		}
 	}
 	if _, err := h.briefly(finish); err != nil {
@@ -96,19 +98,19 @@ func (l *Lease) cancelIfLost(ctx context.Context, cancel context.CancelCauseFunc
 	}
 }
 
-func pauseAfter(attempt int64, first time.Duration) time.Duration {
-	if first >= longestPause {
-		return first
+func pauseAfter(attempt int64, initialPause time.Duration) time.Duration {
+	if initialPause >= longestPause {
+		return initialPause
 	}
-	return min(first<<min(attempt-1, 20), longestPause) // A larger shift could overflow.
+	return min(initialPause<<min(attempt-1, 20), longestPause) // A larger shift could overflow.
 }
 
 // Work takes one task after another, with the options of [WorkQueue.Take]. Most workers are simpler with
 // [WorkQueue.Serve]. The loop ends with the first error, except that it outlasts the loss of a session.
 //
 // The body of the loop must complete or fail each task. If it panics, the task fails. If it leaves the task
-// open, the task returns to the head of the queue and uses no attempt. The client logs a warning if that keeps
-// happening.
+// open, the task returns to the head of the queue and uses no attempt. The client logs a warning if that
+// keeps happening.
 func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Task[V], error] {
 	return func(yield func(*Task[V], error) bool) {
 		for more := true; more; {
@@ -147,24 +149,24 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 	}
 }
 
-// returns counts how often a client has released each task. A shutdown releases a task only once, so a high
-// count points to a faulty worker.
-type returns struct {
+// returnCounter counts how often a client has released each task. A shutdown releases a task only once, so a
+// high count points to a faulty worker.
+type returnCounter struct {
 	mu     sync.Mutex
-	counts map[returned]int
+	counts map[taskAttempt]int
 }
 
-// returned identifies an attempt. Ids repeat among queues, so it includes the value's checksum.
-type returned struct {
+// taskAttempt identifies an attempt. Ids repeat among queues, so it includes the value's checksum.
+type taskAttempt struct {
 	id, attempt int64
 	checksum    uint32
 }
 
-func (r *returns) count(task returned) int {
+func (r *returnCounter) count(task taskAttempt) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.counts == nil || len(r.counts) > returnsMax {
-		r.counts = map[returned]int{}
+		r.counts = map[taskAttempt]int{}
 	}
 	r.counts[task]++
 	return r.counts[task]
@@ -175,11 +177,11 @@ func (h *Task[V]) noteReturn() {
 	if !h.Valid() {
 		return
 	}
-	times, due := h.link.returns.count(returned{h.ID, h.Attempt, crc32.ChecksumIEEE(h.rawValue)}), 3
-	for due < times {
-		due *= 10
+	times, warnAt := h.link.returns.count(taskAttempt{h.ID, h.Attempt, crc32.ChecksumIEEE(h.rawValue)}), 3
+	for warnAt < times {
+		warnAt *= 10
 	}
-	if times == due {
+	if times == warnAt {
 		slog.Warn("quorate: a task keeps returning to the head of its queue, and may block it; "+
 			"call Fail if its work has failed, or use Serve", "id", h.ID, "times", times)
 	}

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-func isIgnored(of reflect.Type, at int) bool {
-	f := of.Field(at)
-	return tagOf(f) == "-" || isBookkeeping(of, f)
+func isIgnored(owner reflect.Type, i int) bool {
+	f := owner.Field(i)
+	return tagOf(f) == "-" || isBookkeeping(owner, f)
 }
 
 // isBlank reports whether a value has no more contents than the zero value.
@@ -22,8 +22,8 @@ func isBlank(v reflect.Value) bool {
 	case reflect.Slice, reflect.Map:
 		return v.Len() == 0
 	case reflect.Struct:
-		for at := range v.NumField() {
-			if !isIgnored(v.Type(), at) && !isBlank(v.Field(at)) {
+		for i := range v.NumField() {
+			if !isIgnored(v.Type(), i) && !isBlank(v.Field(i)) {
 				return false
 			}
 		}
@@ -32,16 +32,16 @@ func isBlank(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// alike is like reflect.DeepEqual. But it treats nil as empty, skips bookkeeping and fields tagged "-",
+// isAlike is like reflect.DeepEqual. But it treats nil as empty, skips bookkeeping and fields tagged "-",
 // compares times to the microsecond, and lets a type's method Equal judge unexported fields.
-func alike(a, b reflect.Value) bool { return new(comparison).alike(a, b) }
+func isAlike(a, b reflect.Value) bool { return new(comparison).isAlike(a, b) }
 
 type comparison struct {
 	seen      map[[2]reflect.Value]bool // The pointers and maps visited, since a value may contain itself.
 	isRetyped bool                      // An any held an integer on one side and a float on the other.
 }
 
-func (c *comparison) alike(a, b reflect.Value) bool {
+func (c *comparison) isAlike(a, b reflect.Value) bool {
 	switch {
 	case !a.IsValid() || !b.IsValid():
 		return a.IsValid() == b.IsValid()
@@ -50,18 +50,20 @@ func (c *comparison) alike(a, b reflect.Value) bool {
 		c.isRetyped = c.isRetyped || a.CanFloat() != b.CanFloat()
 		return x != nil && y != nil && x.Cmp(y) == 0
 	case a.Kind() == reflect.Struct && a.CanConvert(timeType):
-		cut := func(v reflect.Value) time.Time {
+		truncate := func(v reflect.Value) time.Time {
 			return v.Convert(timeType).Interface().(time.Time).Truncate(time.Microsecond)
 		}
-		return cut(a).Equal(cut(b))
+		return truncate(a).Equal(truncate(b))
 	}
 	a, b = addressable(a), addressable(b)
-	return c.byKind(a, b) || equalByMethod(a, b)
+	return c.isAlikeByKind(a, b) || equalByMethod(a, b)
 }
 
-// fields compares only the stored fields of two structs.
-func (c *comparison) fields(a, b reflect.Value, s *shape) bool {
-	return !slices.ContainsFunc(s.fields, func(f structField) bool { return !c.alike(f.in(a), f.in(b)) })
+// hasAlikeFields compares only the stored fields of two structs.
+func (c *comparison) hasAlikeFields(a, b reflect.Value, s *shape) bool {
+	return !slices.ContainsFunc(s.fields, func(f structField) bool {
+		return !c.isAlike(f.valueIn(a), f.valueIn(b))
+	})
 }
 
 func numberIn(v reflect.Value) *big.Float {
@@ -76,7 +78,7 @@ func numberIn(v reflect.Value) *big.Float {
 	return nil
 }
 
-func (c *comparison) byKind(a, b reflect.Value) bool {
+func (c *comparison) isAlikeByKind(a, b reflect.Value) bool {
 	if kind := a.Kind(); kind == reflect.Pointer || kind == reflect.Map {
 		if a.UnsafePointer() == b.UnsafePointer() {
 			return true
@@ -88,33 +90,33 @@ func (c *comparison) byKind(a, b reflect.Value) bool {
 			c.seen = map[[2]reflect.Value]bool{}
 		}
 		c.seen[pair] = true
-		c.seen[pair] = c.byParts(a, b)
+		c.seen[pair] = c.isAlikeByParts(a, b)
 		return c.seen[pair]
 	}
-	return c.byParts(a, b)
+	return c.isAlikeByParts(a, b)
 }
 
-func (c *comparison) byParts(a, b reflect.Value) bool {
+func (c *comparison) isAlikeByParts(a, b reflect.Value) bool {
 	switch a.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		return c.alike(a.Elem(), b.Elem())
+		return c.isAlike(a.Elem(), b.Elem())
 	case reflect.Struct:
-		for at := range a.NumField() {
-			if !isIgnored(a.Type(), at) && !c.alike(fieldAt(a, at), fieldAt(b, at)) {
+		for i := range a.NumField() {
+			if !isIgnored(a.Type(), i) && !c.isAlike(fieldAt(a, i), fieldAt(b, i)) {
 				return false
 			}
 		}
 		return true
 	case reflect.Slice, reflect.Array:
-		for at := range min(a.Len(), b.Len()) {
-			if !c.alike(a.Index(at), b.Index(at)) {
+		for i := range min(a.Len(), b.Len()) {
+			if !c.isAlike(a.Index(i), b.Index(i)) {
 				return false
 			}
 		}
 		return a.Len() == b.Len()
 	case reflect.Map:
 		for key, elem := range a.Seq2() {
-			if !c.alike(elem, b.MapIndex(key)) {
+			if !c.isAlike(elem, b.MapIndex(key)) {
 				return false
 			}
 		}
@@ -139,14 +141,14 @@ func equalByMethod(a, b reflect.Value) (equal bool) {
 	method := a.Addr().MethodByName("Equal")
 	if !method.IsValid() {
 		return false
-	} else if s := shapeOf(a.Type()); !s.isOpaque && s.lostField(a) == nil {
+	} else if s := shapeOf(a.Type()); !s.isOpaque && s.findLostField(a) == nil {
 		return false // Equal may compare only an ID, and the fields can keep all of the value.
 	}
 	for _, other := range []reflect.Value{b, b.Addr()} {
 		t := method.Type()
 		if t.NumIn() == 1 && t.In(0) == other.Type() && t.NumOut() == 1 && t.Out(0).Kind() == reflect.Bool {
 			call := func() error { equal = method.Call([]reflect.Value{other})[0].Bool(); return nil }
-			return guarded(call) == nil && equal
+			return callGuarded(call) == nil && equal
 		}
 	}
 	return false

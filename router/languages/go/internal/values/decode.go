@@ -107,7 +107,7 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 			return decodeRecord(item, v, s)
 		}
 	}
-	return misfit(item, s)
+	return misfitError(item, s)
 }
 
 // isBeyondSeconds reports whether an item is a number that, read as seconds since 1970, is after the year
@@ -119,7 +119,7 @@ func isBeyondSeconds(item []byte) bool {
 
 const lastSecond = 253_402_300_799
 
-func misfit(item []byte, s *shape) error {
+func misfitError(item []byte, s *shape) error {
 	return fmt.Errorf("%s does not fit %v: read it with another type, or as any", describeItem(item), s.typ)
 }
 
@@ -170,10 +170,10 @@ func decodeList(item []byte, v reflect.Value, s *shape) error {
 		copy(v.Bytes(), rest)
 		return nil
 	}
-	for at := range count {
+	for i := range count {
 		item, rest = cutItem(rest)
-		if err := decodeValue(item, v.Index(at), s.elem); err != nil {
-			return inPart(err, "[%d]", at)
+		if err := decodeValue(item, v.Index(i), s.elem); err != nil {
+			return prependPath(err, "[%d]", i)
 		}
 	}
 	return nil
@@ -185,30 +185,30 @@ func decodeMap(whole []byte, v reflect.Value, s *shape) error {
 	if v.IsNil() {
 		v.Set(reflect.MakeMapWithSize(s.typ, count))
 	}
-	isDict, wasEmpty, decodeFirst := majorOf(whole) == cborDict, v.Len() == 0, decodeValue
+	isDict, wasEmpty, decodeKeyItem := majorOf(whole) == cborDict, v.Len() == 0, decodeValue
 	if isDict {
-		decodeFirst = decodeKey
+		decodeKeyItem = decodeKey
 	}
 	key, elem := reflect.New(s.key.typ).Elem(), reflect.New(s.elem.typ).Elem()
 	for range count {
-		var first, second []byte
-		first, rest = cutItem(rest)
+		var keyItem, valueItem []byte
+		keyItem, rest = cutItem(rest)
 		key.SetZero()
-		if err := decodeFirst(first, key, s.key); err != nil {
-			return inPart(err, "[%s]", "a key")
+		if err := decodeKeyItem(keyItem, key, s.key); err != nil {
+			return prependPath(err, "[%s]", "a key")
 		}
-		if key.Kind() == reflect.Interface && majorOf(first) == cborBytes {
-			key.Set(reflect.ValueOf(cbor.ByteString(stringOf(first))))
+		if key.Kind() == reflect.Interface && majorOf(keyItem) == cborBytes {
+			key.Set(reflect.ValueOf(cbor.ByteString(stringOf(keyItem))))
 		}
 		if key.Kind() != reflect.String && !key.Comparable() {
-			return fmt.Errorf("%s cannot be a key of %v: read it as a slice", describeItem(first), s.typ)
+			return fmt.Errorf("%s cannot be a key of %v: read it as a slice", describeItem(keyItem), s.typ)
 		}
 		if isDict {
-			second, rest = cutItem(rest)
+			valueItem, rest = cutItem(rest)
 			elem.SetZero()
-			if err := decodeValue(second, elem, s.elem); err != nil {
-				name, _ := textOf(first)
-				return inPart(err, "[%q]", name)
+			if err := decodeValue(valueItem, elem, s.elem); err != nil {
+				name, _ := textOf(keyItem)
+				return prependPath(err, "[%q]", name)
 			}
 		}
 		v.SetMapIndex(key, elem)
@@ -247,18 +247,18 @@ func decodeRecord(whole []byte, v reflect.Value, s *shape) error {
 		return fmt.Errorf("%d elements do not fit the %d fields of %v", count, len(s.fields), s.typ)
 	}
 	isRead := make([]bool, len(s.fields))
-	for at := range count {
+	for i := range count {
 		var name, item []byte
 		if !s.toArray {
 			name, rest = cutItem(rest)
-			at = s.fieldFor(name, at)
+			i = s.fieldFor(name, i)
 		}
 		item, rest = cutItem(rest)
 		// A key that differs in letter case does not overwrite a field that was already read.
-		if at < 0 || isRead[at] && !bytes.HasSuffix(name, []byte(s.fields[at].name)) {
+		if i < 0 || isRead[i] && !bytes.HasSuffix(name, []byte(s.fields[i].name)) {
 			continue
 		}
-		f, part := &s.fields[at], v
+		f, part := &s.fields[i], v
 		for _, step := range f.index {
 			if part.Kind() == reflect.Pointer && part.IsNil() {
 				part.Set(reflect.New(part.Type().Elem()))
@@ -266,9 +266,9 @@ func decodeRecord(whole []byte, v reflect.Value, s *shape) error {
 			part = fieldAt(reflect.Indirect(part), step)
 		}
 		if err := decodeValue(item, part, f.shape); err != nil {
-			return inPart(err, ".%s", f.path)
+			return prependPath(err, ".%s", f.path)
 		}
-		isRead[at] = true
+		isRead[i] = true
 	}
 	return nil
 }
@@ -284,8 +284,8 @@ func (s *shape) fieldFor(key []byte, likely int) int {
 	}
 	if likely < len(s.fields) && s.fields[likely].name == string(name) {
 		return likely
-	} else if at, ok := s.byName[string(name)]; ok {
-		return at
+	} else if i, ok := s.byName[string(name)]; ok {
+		return i
 	}
 	return slices.IndexFunc(s.fields, func(f structField) bool {
 		return strings.EqualFold(f.name, string(name))

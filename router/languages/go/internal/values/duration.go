@@ -42,8 +42,8 @@ func parseDuration(text string) (time.Duration, error) {
 		return 0, errors.New(`the text is no duration of days, hours, minutes and seconds, such as "PT1M30S"`)
 	}
 	sum := new(big.Rat)
-	for at, unit := range isoUnits {
-		if part, ok := new(big.Rat).SetString(parts[2+at]); ok {
+	for i, unit := range isoUnits {
+		if part, ok := new(big.Rat).SetString(parts[2+i]); ok {
 			sum.Add(sum, part.Mul(part, big.NewRat(int64(unit), 1)))
 		}
 	}

@@ -33,14 +33,14 @@ type encodeState struct {
 	steps   int
 }
 
-func (e encodeState) dynamic(out []byte, v reflect.Value) ([]byte, error) {
+func (e encodeState) appendAny(out []byte, v reflect.Value) ([]byte, error) {
 	if !v.IsValid() {
 		return append(out, cborNull), nil
 	}
-	return e.value(out, v, shapeOf(v.Type()))
+	return e.appendValue(out, v, shapeOf(v.Type()))
 }
 
-func (e encodeState) value(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+func (e encodeState) appendValue(out []byte, v reflect.Value, s *shape) ([]byte, error) {
 	if e.steps++; e.steps > encodeStepsMax {
 		return nil, errCycle
 	}
@@ -48,13 +48,13 @@ func (e encodeState) value(out []byte, v reflect.Value, s *shape) ([]byte, error
 		e.earlier = true // UnmarshalCBOR gets the raw bytes, and knows only the earlier forms.
 	}
 	if s.writes == 0 {
-		return e.byKind(out, v, s)
+		return e.appendByKind(out, v, s)
 	}
-	item, err := e.byMarshaler(addressable(v), s)
+	item, err := e.encodeByMarshaler(addressable(v), s)
 	return append(out, item...), err
 }
 
-func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+func (e encodeState) appendByKind(out []byte, v reflect.Value, s *shape) ([]byte, error) {
 	switch v.Kind() {
 	case reflect.Bool:
 		if v.Bool() {
@@ -76,7 +76,7 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 	case reflect.String:
 		return appendText(out, v.String())
 	case reflect.Pointer:
-		return e.pointer(out, v, s)
+		return e.appendPointer(out, v, s)
 	case reflect.Interface:
 		if !v.IsNil() && s.typ.NumMethod() > 0 && !e.earlier {
 			return nil, fmt.Errorf("a reader cannot know which type to make for the interface %v: "+
@@ -87,14 +87,14 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 			item, err := fromJSON([]byte(v.Elem().String()), 0)
 			return append(out, item...), err
 		}
-		return e.dynamic(out, v.Elem())
+		return e.appendAny(out, v.Elem())
 	case reflect.Slice, reflect.Array:
-		return e.list(out, v, s)
+		return e.appendList(out, v, s)
 	case reflect.Map:
 		if s.isSet && !(e.earlier && e.hasTextKeys(v, s)) {
-			return e.set(out, v, s)
+			return e.appendSet(out, v, s)
 		}
-		return e.dict(out, v, s)
+		return e.appendDict(out, v, s)
 	case reflect.Struct:
 		switch s.typ {
 		case timeType:
@@ -104,7 +104,7 @@ func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, erro
 			item, err := encoder.Marshal(v.Interface())
 			return append(out, item...), err
 		}
-		return e.record(out, v, s)
+		return e.appendStruct(out, v, s)
 	}
 	return nil, fmt.Errorf("%v has no stored form: convert it, or tag its field `json:\"-\"`", s.typ)
 }
@@ -126,23 +126,23 @@ func appendDate(out []byte, t time.Time) ([]byte, error) {
 	return appendString(append(out, cborTag), cborText, t.AppendFormat(make([]byte, 0, 32), layout)), nil
 }
 
-func (e encodeState) pointer(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+func (e encodeState) appendPointer(out []byte, v reflect.Value, s *shape) ([]byte, error) {
 	if v.IsNil() {
 		return append(out, cborNull), nil
 	}
-	all, err := e.value(out, v.Elem(), s.elem)
+	extended, err := e.appendValue(out, v.Elem(), s.elem)
 	switch { // Null would come back as a nil pointer.
-	case err != nil || !isNull(all[len(out):]):
+	case err != nil || !isNull(extended[len(out):]):
 	case s.elem.typ == timeType:
 		return appendText(append(out, cborTag), time.Time{}.Format(time.RFC3339))
 	case s.elem.writes != 0:
 		e.earlier = true
-		return e.value(out, v.Elem(), s.elem)
+		return e.appendValue(out, v.Elem(), s.elem)
 	}
-	return all, err
+	return extended, err
 }
 
-func (e encodeState) list(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+func (e encodeState) appendList(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
 	if s.elem.typ.Kind() == reflect.Uint8 && (e.earlier || s.elem.writes&(viaJSON|viaText) == 0) {
 		if v.Kind() == reflect.Array {
 			v = addressable(v)
@@ -150,9 +150,9 @@ func (e encodeState) list(out []byte, v reflect.Value, s *shape) (_ []byte, err 
 		return appendString(out, cborBytes, v.Bytes()), nil
 	}
 	out = appendHead(out, cborList, uint64(v.Len()))
-	for at := range v.Len() {
-		if out, err = e.value(out, v.Index(at), s.elem); err != nil {
-			return nil, inPart(err, "[%d]", at)
+	for i := range v.Len() {
+		if out, err = e.appendValue(out, v.Index(i), s.elem); err != nil {
+			return nil, prependPath(err, "[%d]", i)
 		}
 	}
 	return out, nil
@@ -161,20 +161,20 @@ func (e encodeState) list(out []byte, v reflect.Value, s *shape) (_ []byte, err 
 // hasTextKeys reports whether all keys of a map encode as text. The first release could store only such maps.
 func (e encodeState) hasTextKeys(v reflect.Value, s *shape) bool {
 	for key := range v.Seq() {
-		if item, err := e.value(nil, key, s.key); err != nil || majorOf(item) != cborText {
+		if item, err := e.appendValue(nil, key, s.key); err != nil || majorOf(item) != cborText {
 			return false
 		}
 	}
 	return true
 }
 
-func (e encodeState) set(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+func (e encodeState) appendSet(out []byte, v reflect.Value, s *shape) ([]byte, error) {
 	e.earlier = false
 	items := make([][]byte, 0, v.Len())
 	for key := range v.Seq() {
-		item, err := e.value(nil, key, s.key)
+		item, err := e.appendValue(nil, key, s.key)
 		if err != nil {
-			return nil, inPart(err, "[%s]", "an element")
+			return nil, prependPath(err, "[%s]", "an element")
 		}
 		if key.Kind() == reflect.Interface && (majorOf(item) == cborList || majorOf(item) == cborDict) {
 			return nil, fmt.Errorf("%v would come back as a slice or map, which no set can hold: "+
@@ -184,8 +184,8 @@ func (e encodeState) set(out []byte, v reflect.Value, s *shape) ([]byte, error) 
 	}
 	slices.SortFunc(items, compareInSet)
 	out = appendHead(out, cborList, uint64(len(items)))
-	for at, item := range items {
-		if at > 0 && bytes.Equal(item, items[at-1]) {
+	for i, item := range items {
+		if i > 0 && bytes.Equal(item, items[i-1]) {
 			return nil, errSameKey
 		}
 		out = append(out, item...)
@@ -193,38 +193,38 @@ func (e encodeState) set(out []byte, v reflect.Value, s *shape) ([]byte, error) 
 	return out, nil
 }
 
-func (e encodeState) dict(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+func (e encodeState) appendDict(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
 	type entry struct {
 		name       string
 		start, end int
 	}
 	out = appendHead(out, cborDict, uint64(v.Len()))
-	first, entries := len(out), make([]entry, 0, v.Len())
+	entriesStart, entries := len(out), make([]entry, 0, v.Len())
 	key, elem := reflect.New(s.key.typ).Elem(), reflect.New(s.elem.typ).Elem()
-	for each := v.MapRange(); each.Next(); {
-		key.SetIterKey(each)
-		elem.SetIterValue(each)
-		it := entry{start: len(out)}
-		if it.name, err = e.keyText(key, s.key); err == nil {
-			out, err = appendText(out, it.name)
+	for iterator := v.MapRange(); iterator.Next(); {
+		key.SetIterKey(iterator)
+		elem.SetIterValue(iterator)
+		encoded := entry{start: len(out)}
+		if encoded.name, err = e.keyText(key, s.key); err == nil {
+			out, err = appendText(out, encoded.name)
 		}
 		if err != nil {
-			return nil, inPart(err, "[%s]", "a key")
+			return nil, prependPath(err, "[%s]", "a key")
 		}
-		if out, err = e.value(out, elem, s.elem); err != nil {
-			return nil, inPart(err, "[%q]", it.name)
+		if out, err = e.appendValue(out, elem, s.elem); err != nil {
+			return nil, prependPath(err, "[%q]", encoded.name)
 		}
-		it.end = len(out)
-		entries = append(entries, it)
+		encoded.end = len(out)
+		entries = append(entries, encoded)
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
-	unsorted := bytes.Clone(out[first:])
-	out = out[:first]
-	for at, it := range entries {
-		if at > 0 && it.name == entries[at-1].name {
-			return nil, inPart(errSameKey, "[%q]", it.name)
+	unsorted := bytes.Clone(out[entriesStart:])
+	out = out[:entriesStart]
+	for i, encoded := range entries {
+		if i > 0 && encoded.name == entries[i-1].name {
+			return nil, prependPath(errSameKey, "[%q]", encoded.name)
 		}
-		out = append(out, unsorted[it.start-first:it.end-first]...)
+		out = append(out, unsorted[encoded.start-entriesStart:encoded.end-entriesStart]...)
 	}
 	return out, nil
 }
@@ -240,7 +240,7 @@ func (e encodeState) keyText(key reflect.Value, s *shape) (string, error) {
 		return strconv.FormatUint(key.Uint(), 10), nil
 	}
 	e.earlier = key.Kind() == reflect.Interface
-	item, err := e.value(nil, key, s)
+	item, err := e.appendValue(nil, key, s)
 	if err == nil && majorOf(item) == cborText && (e.earlier || s.writes&viaCBOR != 0) {
 		return string(stringOf(item)), nil
 	}
@@ -257,8 +257,8 @@ func (e encodeState) keyText(key reflect.Value, s *shape) (string, error) {
 		if n, isInteger := integerOf(item); isInteger {
 			text, ok = strconv.AppendInt(nil, n, 10), true
 		}
-		back := reflect.New(s.typ).Elem()
-		if ok && decodeKey(appendString(nil, cborText, text), back, s) == nil && alike(key, back) {
+		decoded := reflect.New(s.typ).Elem()
+		if ok && decodeKey(appendString(nil, cborText, text), decoded, s) == nil && isAlike(key, decoded) {
 			return string(text), nil
 		}
 	}
@@ -266,23 +266,23 @@ func (e encodeState) keyText(key reflect.Value, s *shape) (string, error) {
 		"an integer, or a type with MarshalText and UnmarshalText", s.typ))
 }
 
-func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+func (e encodeState) appendStruct(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
 	if len(s.dropped) > 0 {
 		v = addressable(v)
 	}
-	if f := s.lostField(v); f != nil {
-		return nil, inPart(f.loss, ".%s", f.path)
+	if f := s.findLostField(v); f != nil {
+		return nil, prependPath(f.loss, ".%s", f.path)
 	}
 	major, start, count := byte(cborDict), len(out), uint64(0)
 	if s.toArray {
 		major = cborList
 	}
 	out = append(out, 0) // Most heads have one byte.
-	for at := range s.fields {
-		f := &s.fields[at]
-		part := f.in(v)
+	for i := range s.fields {
+		f := &s.fields[i]
+		part := f.valueIn(v)
 		if !s.toArray {
-			if !part.IsValid() || f.isOmitted(part) && (e.earlier || !s.standsForPointer(at, v)) {
+			if !part.IsValid() || f.isOmitted(part) && (e.earlier || !s.isKeptForPointer(i, v)) {
 				continue
 			}
 			out = appendString(out, cborText, f.name)
@@ -293,17 +293,17 @@ func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, er
 		}
 		if count++; !part.IsValid() {
 			out = append(out, cborNull)
-		} else if out, err = e.value(out, part, f.shape); err != nil {
-			return nil, inPart(err, ".%s", f.path)
+		} else if out, err = e.appendValue(out, part, f.shape); err != nil {
+			return nil, prependPath(err, ".%s", f.path)
 		}
 	}
 	return slices.Replace(out, start, start+1, appendHead(make([]byte, 0, 9), major, count)...), nil
 }
 
-// standsForPointer reports whether a field is the first behind an embedded pointer, all of whose fields would
+// isKeptForPointer reports whether a field is the first behind an embedded pointer, all of whose fields would
 // be omitted. It is then stored anyway, or the pointer would come back as nil.
-func (s *shape) standsForPointer(at int, v reflect.Value) bool {
-	owner := s.fields[at].index[:len(s.fields[at].index)-1]
+func (s *shape) isKeptForPointer(i int, v reflect.Value) bool {
+	owner := s.fields[i].index[:len(s.fields[i].index)-1]
 	for len(owner) > 0 && s.typ.FieldByIndex(owner).Type.Kind() != reflect.Pointer {
 		owner = owner[:len(owner)-1]
 	}
@@ -312,18 +312,18 @@ func (s *shape) standsForPointer(at int, v reflect.Value) bool {
 		if len(f.index) <= len(owner) || !slices.Equal(f.index[:len(owner)], owner) {
 			continue
 		}
-		if part := f.in(v); part.IsValid() && (other < at || !f.isOmitted(part)) {
+		if part := f.valueIn(v); part.IsValid() && (other < i || !f.isOmitted(part)) {
 			return false
 		}
 	}
 	return len(owner) > 0
 }
 
-// lostField returns a field that has contents and is not stored, or nil.
-func (s *shape) lostField(v reflect.Value) *structField {
-	for at := range s.dropped {
-		if part := s.dropped[at].in(v); part.IsValid() && !isBlank(part) {
-			return &s.dropped[at]
+// findLostField returns a field that has contents and is not stored, or nil.
+func (s *shape) findLostField(v reflect.Value) *structField {
+	for i := range s.dropped {
+		if part := s.dropped[i].valueIn(v); part.IsValid() && !isBlank(part) {
+			return &s.dropped[i]
 		}
 	}
 	return nil
@@ -349,8 +349,8 @@ func (s *shape) isEmpty(v reflect.Value) bool {
 	case reflect.Array, reflect.Slice, reflect.Map:
 		return v.Len() == 0
 	case reflect.Struct:
-		return s.lostField(v) == nil && !slices.ContainsFunc(s.fields, func(f structField) bool {
-			part := f.in(v)
+		return s.findLostField(v) == nil && !slices.ContainsFunc(s.fields, func(f structField) bool {
+			part := f.valueIn(v)
 			if f.isWrapped {
 				return part.IsValid() && !isBlank(part)
 			}
@@ -366,11 +366,11 @@ func (s *shape) isZero(v reflect.Value) bool {
 	if s.toArray && s.writes&viaCBOR == 0 {
 		return false
 	}
-	own, ok := addressable(v).Addr().Interface().(interface{ IsZero() bool })
+	zeroer, ok := addressable(v).Addr().Interface().(interface{ IsZero() bool })
 	if !ok {
 		return v.IsZero()
 	}
 	isZero := false
-	return guarded(func() error { isZero = own.IsZero(); return nil }) == nil && isZero &&
-		alike(v, reflect.Zero(s.typ))
+	return callGuarded(func() error { isZero = zeroer.IsZero(); return nil }) == nil && isZero &&
+		isAlike(v, reflect.Zero(s.typ))
 }

@@ -39,11 +39,11 @@ func fromJSON(data []byte, style jsonStyle) ([]byte, error) {
 // nextFromJSON converts the next JSON value to a CBOR item. The JSON must be valid.
 func nextFromJSON(tokens *json.Decoder, style jsonStyle) ([]byte, error) {
 	token := must(tokens.Token())
-	switch it := token.(type) {
+	switch scalar := token.(type) {
 	case json.Number:
-		return numberItem(string(it), style), nil
+		return numberItem(string(scalar), style), nil
 	case nil, bool, string:
-		return encoder.Marshal(it)
+		return encoder.Marshal(scalar)
 	}
 	major, inner := byte(cborList), style&jsonLiteral
 	if token == json.Delim('{') {
@@ -88,7 +88,7 @@ func numberItem(literal string, style jsonStyle) []byte {
 		return strings.Trim(strings.Replace(mantissa, ".", "", 1), "-0")
 	}
 	x, err := strconv.ParseFloat(literal, 64)
-	spelled := spellFloat(x)
+	spelled := formatFloat(x)
 	if isLong := x != 0 && !strings.ContainsAny(literal, ".eE"); err != nil || isLong ||
 		digits(spelled) != digits(literal) || style == jsonLiteral && spelled != literal {
 		return appendString(nil, cborText, literal)
@@ -96,9 +96,9 @@ func numberItem(literal string, style jsonStyle) []byte {
 	return appendFloat(nil, x)
 }
 
-// spellFloat formats a float. It always writes a point or an exponent, so that no unmarshaler mistakes it for
-// an integer.
-func spellFloat(x float64) string {
+// formatFloat formats a float. It always writes a point or an exponent, so that no unmarshaler mistakes it
+// for an integer.
+func formatFloat(x float64) string {
 	if size := math.Abs(x); size != 0 && (size < 1e-6 || size >= 1e21) {
 		return strconv.FormatFloat(x, 'e', -1, 64)
 	} else if x == math.Trunc(x) {
@@ -125,7 +125,7 @@ func appendJSON(out, item []byte, bare bool) (_ []byte, err error) {
 	case item[0] == cborTrue || item[0] == cborFalse:
 		return strconv.AppendBool(out, item[0] == cborTrue), nil
 	case isFloat(item) && !math.IsNaN(floatOf(item)) && !math.IsInf(floatOf(item), 0):
-		return append(out, spellFloat(floatOf(item))...), nil
+		return append(out, formatFloat(floatOf(item))...), nil
 	case major == cborBytes:
 		return appendQuoted(out, base64.StdEncoding.AppendEncode(nil, stringOf(item))), nil
 	case major == cborList || major == cborDict:
@@ -135,14 +135,14 @@ func appendJSON(out, item []byte, bare bool) (_ []byte, err error) {
 			count, brackets = 2*count, "{}"
 		}
 		out = append(out, brackets[0])
-		for at := range count {
-			if major == cborDict && at%2 == 1 {
+		for i := range count {
+			if major == cborDict && i%2 == 1 {
 				out = append(out, ':')
-			} else if at > 0 {
+			} else if i > 0 {
 				out = append(out, ',')
 			}
 			item, rest = cutItem(rest)
-			if out, err = appendJSON(out, item, bare && (major == cborList || at%2 == 1)); err != nil {
+			if out, err = appendJSON(out, item, bare && (major == cborList || i%2 == 1)); err != nil {
 				return nil, err
 			}
 		}

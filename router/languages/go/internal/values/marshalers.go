@@ -57,9 +57,9 @@ func formatsOf(t reflect.Type) (writes, reads formats) {
 	return writes, reads
 }
 
-// guarded calls one of the program's own methods, and turns a panic into an error. Many marshalers panic on a
-// zero value.
-func guarded(call func() error) (err error) {
+// callGuarded calls one of the program's own methods, and turns a panic into an error. Many marshalers panic
+// on a zero value.
+func callGuarded(call func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v", cause)
@@ -70,24 +70,24 @@ func guarded(call func() error) (err error) {
 
 // writeVia calls a marshaler of an addressable value. It returns an item, or for viaJSON the JSON.
 func writeVia(format formats, v reflect.Value) (data []byte, err error) {
-	it := v.Addr().Interface()
-	err = guarded(func() (err error) {
+	marshaler := v.Addr().Interface()
+	err = callGuarded(func() (err error) {
 		switch format {
 		case viaCBOR:
-			if data, err = it.(cbor.Marshaler).MarshalCBOR(); err == nil {
+			if data, err = marshaler.(cbor.Marshaler).MarshalCBOR(); err == nil {
 				err = decoder.Wellformed(data)
 			}
 		case viaJSON:
-			data, err = it.(json.Marshaler).MarshalJSON()
+			data, err = marshaler.(json.Marshaler).MarshalJSON()
 		case viaText:
-			if data, err = it.(encoding.TextMarshaler).MarshalText(); err == nil {
+			if data, err = marshaler.(encoding.TextMarshaler).MarshalText(); err == nil {
 				data, err = appendText(nil, string(data))
 			}
 		case viaBinary:
-			data, err = it.(encoding.BinaryMarshaler).MarshalBinary()
+			data, err = marshaler.(encoding.BinaryMarshaler).MarshalBinary()
 			data = appendString(nil, cborBytes, data)
 		case viaGob:
-			data, err = it.(*big.Float).GobEncode()
+			data, err = marshaler.(*big.Float).GobEncode()
 			data = appendString(nil, cborBytes, data)
 		}
 		return err
@@ -100,19 +100,19 @@ func writeVia(format formats, v reflect.Value) (data []byte, err error) {
 
 // readVia calls an unmarshaler of an addressable value.
 func readVia(format formats, data []byte, v reflect.Value) error {
-	it := v.Addr().Interface()
-	err := guarded(func() error {
+	unmarshaler := v.Addr().Interface()
+	err := callGuarded(func() error {
 		switch format {
 		case viaCBOR:
-			return it.(cbor.Unmarshaler).UnmarshalCBOR(data)
+			return unmarshaler.(cbor.Unmarshaler).UnmarshalCBOR(data)
 		case viaJSON:
-			return it.(json.Unmarshaler).UnmarshalJSON(data)
+			return unmarshaler.(json.Unmarshaler).UnmarshalJSON(data)
 		case viaText:
-			return it.(encoding.TextUnmarshaler).UnmarshalText(data)
+			return unmarshaler.(encoding.TextUnmarshaler).UnmarshalText(data)
 		case viaBinary:
-			return it.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
+			return unmarshaler.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
 		}
-		return it.(*big.Float).GobDecode(data)
+		return unmarshaler.(*big.Float).GobDecode(data)
 	})
 	if err != nil {
 		return fmt.Errorf("Unmarshal%s of %v failed: %w", marshalerNames[format], v.Type(), err)
@@ -120,10 +120,10 @@ func readVia(format formats, data []byte, v reflect.Value) error {
 	return nil
 }
 
-// byMarshaler returns the item for an addressable value whose type has a marshaler.
-func (e encodeState) byMarshaler(v reflect.Value, s *shape) (item []byte, err error) {
+// encodeByMarshaler returns the item for an addressable value whose type has a marshaler.
+func (e encodeState) encodeByMarshaler(v reflect.Value, s *shape) (item []byte, err error) {
 	if s.writes&viaCBOR != 0 {
-		return e.attempt(viaCBOR, v, s)
+		return e.tryMarshaler(viaCBOR, v, s)
 	}
 	order := [...]formats{viaJSON, viaText, viaBinary, viaGob, viaKind}
 	if e.earlier && s.isOpaque {
@@ -131,43 +131,43 @@ func (e encodeState) byMarshaler(v reflect.Value, s *shape) (item []byte, err er
 	} else if e.earlier {
 		order = [...]formats{viaBinary, viaKind, viaJSON, viaText, viaGob}
 	}
-	var first error
+	var firstErr error
 	for _, format := range order {
 		if format == viaKind {
-			item, err = e.byKind(nil, v, s)
+			item, err = e.appendByKind(nil, v, s)
 			if err == nil && s.isOpaque && len(item) == 1 {
 				continue // A reader would mistake the empty dict for a lost value.
 			}
 		} else if s.writes&format != 0 {
-			item, err = e.attempt(format, v, s)
+			item, err = e.tryMarshaler(format, v, s)
 		} else {
 			continue
 		}
 		if err == nil {
 			return item, nil
 		}
-		first = cmp.Or(first, err)
+		firstErr = cmp.Or(firstErr, err)
 	}
 	if s.isOpaque && isBlank(v) {
 		return []byte{cborNull}, nil
 	}
-	return nil, first
+	return nil, firstErr
 }
 
-// attempt encodes a value with one of its marshalers. Unless that marshaler is trusted, it fails if the item
-// does not decode to the same value.
-func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte, error) {
+// tryMarshaler encodes a value with one of its marshalers. Unless that marshaler is trusted, it fails if the
+// item does not decode to the same value.
+func (e encodeState) tryMarshaler(format formats, v reflect.Value, s *shape) ([]byte, error) {
 	data, err := writeVia(format, v)
 	if err != nil {
 		return nil, err
 	}
-	embedded := embeddedAuthor(format, data, v)
+	embedded := findEmbeddedMarshaler(format, data, v)
 	if embedded < 0 && e.trusts(format, s) {
 		return data, nil
 	}
-	if embedded >= 0 && format != viaCBOR && !e.earlier && s.isBlankBeside(embedded, v) {
+	if embedded >= 0 && format != viaCBOR && !e.earlier && s.areOtherFieldsBlank(embedded, v) {
 		// The other fields are blank only in this value. All values of the type should have one form.
-		if item, err := e.byKind(nil, v, s); err == nil {
+		if item, err := e.appendByKind(nil, v, s); err == nil {
 			return item, nil
 		}
 	}
@@ -184,28 +184,31 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 				return nil, fmt.Errorf("MarshalJSON of %v failed: %w", s.typ, err)
 			}
 			if (v.CanInt() || v.CanUint() || v.CanFloat()) && (isInteger(item) || isFloat(item)) {
-				return e.byKind(nil, v, s) // The number may have another unit, and no reader could tell.
+				// The number may have another unit, and no reader could tell.
+				return e.appendByKind(nil, v, s)
 			}
 			if isNull(item) && s.elem != nil && v.Kind() != reflect.Array && v.Len() == 0 {
-				return e.byKind(nil, v, s) // Null would come back as a nil map, which cannot be written to.
+				// Null would come back as a nil map, which cannot be written to.
+				return e.appendByKind(nil, v, s)
 			}
 		}
-		back, c := reflect.New(s.typ).Elem(), new(comparison)
-		if err = decodeValue(item, back, s); err != nil {
+		decoded, c := reflect.New(s.typ).Elem(), new(comparison)
+		if err = decodeValue(item, decoded, s); err != nil {
 			continue
 		}
-		if c.alike(v, back) {
+		if c.isAlike(v, decoded) {
 			// Encoding by kind keeps 1 and 1.0 apart, so prefer it unless the marshaler renames the fields.
 			hasOwnNames := v.Kind() == reflect.Struct && format == viaJSON &&
-				(majorOf(item) != cborDict || s.knownKeys(item) < len(keysOf(item)))
+				(majorOf(item) != cborDict || s.countKnownKeys(item) < len(keysOf(item)))
 			if c.isRetyped && !e.earlier && !hasOwnNames {
-				if exact, err := e.byKind(nil, v, s); err == nil {
+				if exact, err := e.appendByKind(nil, v, s); err == nil {
 					return exact, nil
 				}
 			}
 			return item, nil
 		}
-		if format == viaBinary && len(s.fields) > 0 && s.lostField(v) == nil && c.fields(v, back, s) {
+		if format == viaBinary && len(s.fields) > 0 && s.findLostField(v) == nil &&
+			c.hasAlikeFields(v, decoded, s) {
 			return item, nil // The unmarshaler only filled unexported fields.
 		}
 	}
@@ -239,33 +242,34 @@ func (e encodeState) trusts(format formats, s *shape) bool {
 	return s.reads&format != 0 && (format == viaCBOR || s.isOpaque && len(s.fields) == 0)
 }
 
-// embeddedAuthor returns the embedded field whose marshaler writes the same as the whole struct's, or -1. Go
-// promotes such a method to the struct, although it knows none of the other fields.
-func embeddedAuthor(format formats, data []byte, v reflect.Value) int {
+// findEmbeddedMarshaler returns the embedded field whose marshaler writes the same as the whole struct's, or
+// -1. Go promotes such a method to the struct, although it knows none of the other fields.
+func findEmbeddedMarshaler(format formats, data []byte, v reflect.Value) int {
 	if v.Kind() != reflect.Struct || v.NumField() < 2 {
 		return -1
 	}
-	for at := range v.NumField() {
-		if !v.Type().Field(at).Anonymous {
+	for i := range v.NumField() {
+		if !v.Type().Field(i).Anonymous {
 			continue
 		}
-		if part := reflect.Indirect(fieldAt(v, at)); part.IsValid() {
+		if part := reflect.Indirect(fieldAt(v, i)); part.IsValid() {
 			if part.Type() != timeType && shapeOf(part.Type()).writes&format == 0 {
 				continue
 			}
-			if own, err := writeVia(format, part); err == nil && bytes.Equal(own, data) {
-				return at
+			if partData, err := writeVia(format, part); err == nil && bytes.Equal(partData, data) {
+				return i
 			}
 		}
 	}
 	return -1
 }
 
-// isBlankBeside reports whether a struct stores fields beside an embedded one, and all of them are blank.
-func (s *shape) isBlankBeside(embedded int, v reflect.Value) (found bool) {
+// areOtherFieldsBlank reports whether a struct stores fields beside an embedded one, and all of them are
+// blank.
+func (s *shape) areOtherFieldsBlank(embedded int, v reflect.Value) (found bool) {
 	for _, f := range s.fields {
 		if f.index[0] != embedded {
-			if part := f.in(v); part.IsValid() && !isBlank(part) {
+			if part := f.valueIn(v); part.IsValid() && !isBlank(part) {
 				return false
 			}
 			found = true
@@ -277,8 +281,8 @@ func (s *shape) isBlankBeside(embedded int, v reflect.Value) (found bool) {
 // isOnlyMap reports whether a type is or wraps a map. Its marshaler may write in another order each time.
 func isOnlyMap(s *shape) bool {
 	t := s.typ
-	if all := slices.Concat(s.fields, s.dropped); len(all) == 1 {
-		t = t.FieldByIndex(all[0].index).Type
+	if fields := slices.Concat(s.fields, s.dropped); len(fields) == 1 {
+		t = t.FieldByIndex(fields[0].index).Type
 	}
 	return t.Kind() == reflect.Map
 }
@@ -298,7 +302,7 @@ func decodeByUnmarshaler(item []byte, v reflect.Value, s *shape) error {
 	}
 	isRecord := v.Kind() == reflect.Struct && majorOf(item) == cborDict
 	var err error
-	if !s.isOpaque || isRecord && s.knownKeys(item) > 0 || s.toArray && len(s.fields) > 0 {
+	if !s.isOpaque || isRecord && s.countKnownKeys(item) > 0 || s.toArray && len(s.fields) > 0 {
 		err = decodeByKind(item, v, s)
 		if err == nil && !(isRecord && s.prefersJSON(item, v)) || errors.Is(err, errEmptied) {
 			return err
@@ -308,16 +312,16 @@ func decodeByUnmarshaler(item []byte, v reflect.Value, s *shape) error {
 			return errEmptied
 		}
 	}
-	var own error
+	var unmarshalErr error
 	succeeds := func(format formats, data []byte) bool {
 		v.Set(before)
-		failed := readVia(format, data, v)
-		own = cmp.Or(own, failed)
-		return failed == nil
+		readErr := readVia(format, data, v)
+		unmarshalErr = cmp.Or(unmarshalErr, readErr)
+		return readErr == nil
 	}
 	var quoted []byte
 	if s.reads&viaJSON != 0 && majorOf(item) != cborBytes {
-		if quoted, own = appendJSON(nil, item, false); own == nil && succeeds(viaJSON, quoted) {
+		if quoted, unmarshalErr = appendJSON(nil, item, false); unmarshalErr == nil && succeeds(viaJSON, quoted) {
 			return nil
 		}
 	}
@@ -330,11 +334,11 @@ func decodeByUnmarshaler(item []byte, v reflect.Value, s *shape) error {
 		}
 	}
 	v.Set(before)
-	return cmp.Or(own, err, misfit(item, s))
+	return cmp.Or(unmarshalErr, err, misfitError(item, s))
 }
 
-// knownKeys returns how many keys of a dict are names of the struct's fields.
-func (s *shape) knownKeys(dict []byte) (known int) {
+// countKnownKeys returns how many keys of a dict are names of the struct's fields.
+func (s *shape) countKnownKeys(dict []byte) (known int) {
 	for _, key := range keysOf(dict) {
 		if _, ok := s.byName[key]; ok {
 			known++
@@ -357,9 +361,9 @@ func keysOf(dict []byte) (keys []string) {
 	return keys
 }
 
-// throughJSON decodes an item with UnmarshalJSON. It returns the value, and the item that MarshalJSON
+// roundTripJSON decodes an item with UnmarshalJSON. It returns the value, and the item that MarshalJSON
 // produces from that value.
-func (s *shape) throughJSON(item []byte) (v reflect.Value, again []byte, ok bool) {
+func (s *shape) roundTripJSON(item []byte) (v reflect.Value, rewritten []byte, ok bool) {
 	if s.reads&s.writes&viaJSON == 0 {
 		return v, nil, false
 	}
@@ -370,32 +374,32 @@ func (s *shape) throughJSON(item []byte) (v reflect.Value, again []byte, ok bool
 			continue
 		}
 		if data, err = writeVia(viaJSON, v); err == nil {
-			again, err = fromJSON(data, 0)
+			rewritten, err = fromJSON(data, 0)
 		}
-		return v, again, err == nil
+		return v, rewritten, err == nil
 	}
 	return v, nil, false
 }
 
 func (s *shape) writesEmptyDict() bool {
-	_, again, ok := s.throughJSON([]byte{cborDict})
-	return ok && again[0] == cborDict
+	_, rewritten, ok := s.roundTripJSON([]byte{cborDict})
+	return ok && rewritten[0] == cborDict
 }
 
 // prefersJSON reports whether to decode a dict with UnmarshalJSON, although the struct's fields could read it
 // and gave byFields. UnmarshalJSON wins if it knows more of the keys. It also wins if it gives the same
 // exported fields, since it can then only add unexported ones.
 func (s *shape) prefersJSON(dict []byte, byFields reflect.Value) bool {
-	v, again, ok := s.throughJSON(dict)
+	v, rewritten, ok := s.roundTripJSON(dict)
 	if !ok {
 		return false
 	}
 	written := map[string]bool{}
-	for _, key := range keysOf(again) {
+	for _, key := range keysOf(rewritten) {
 		written[key] = true
 	}
 	known := slices.DeleteFunc(keysOf(dict), func(key string) bool { return !written[key] })
 	c := new(comparison)
-	return len(known) > s.knownKeys(dict) ||
-		c.fields(v, byFields, s) && (!c.isRetyped || s.lostField(v) != nil)
+	return len(known) > s.countKnownKeys(dict) ||
+		c.hasAlikeFields(v, byFields, s) && (!c.isRetyped || s.findLostField(v) != nil)
 }

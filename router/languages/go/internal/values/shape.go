@@ -84,9 +84,9 @@ func (a analysis) shape(t reflect.Type) *shape {
 		s.toArray = slices.Contains(strings.Split(blank.Tag.Get("cbor"), ",")[1:], "toarray")
 		s.fields, s.dropped = fieldsOf(t)
 		s.isOpaque, s.byName = isOpaque(t, s.fields, s.dropped), map[string]int{}
-		for at := range s.fields {
-			f := &s.fields[at]
-			f.shape, s.byName[f.name] = a.shape(t.FieldByIndex(f.index).Type), at
+		for i := range s.fields {
+			f := &s.fields[i]
+			f.shape, s.byName[f.name] = a.shape(t.FieldByIndex(f.index).Type), i
 		}
 	}
 	return s
@@ -101,10 +101,10 @@ func isOpaque(t reflect.Type, fields, dropped []structField) bool {
 // fieldsOf returns the stored and the dropped fields of a struct. It follows encoding/json: among fields with
 // the same name, the outermost wins, then the tagged one, and otherwise none.
 func fieldsOf(t reflect.Type) (fields, dropped []structField) {
-	all := listFields([]reflect.Type{t})
-	for at, f := range all {
-		for other, rival := range all {
-			if f.loss != nil || rival.loss != nil || other == at || rival.name != f.name {
+	allFields := listFields([]reflect.Type{t})
+	for i, f := range allFields {
+		for other, rival := range allFields {
+			if f.loss != nil || rival.loss != nil || other == i || rival.name != f.name {
 				continue
 			}
 			depth := cmp.Compare(len(f.index), len(rival.index))
@@ -123,14 +123,14 @@ func fieldsOf(t reflect.Type) (fields, dropped []structField) {
 
 // listFields returns the fields of the last type, with those of the structs that it embeds. The types before
 // it are those that embed it.
-func listFields(types []reflect.Type) (all []structField) {
+func listFields(types []reflect.Type) (allFields []structField) {
 	t := types[len(types)-1]
-	for at := range t.NumField() {
-		declared := t.Field(at)
+	for i := range t.NumField() {
+		declared := t.Field(i)
 		tag := tagOf(declared)
 		options := strings.Split(tag, ",")
 		f := structField{
-			name: cmp.Or(options[0], declared.Name), path: declared.Name, index: []int{at},
+			name: cmp.Or(options[0], declared.Name), path: declared.Name, index: []int{i},
 			isTagged:  tag != "",
 			omitEmpty: slices.Contains(options[1:], "omitempty"),
 			omitZero:  slices.Contains(options[1:], "omitzero"),
@@ -161,21 +161,21 @@ func listFields(types []reflect.Type) (all []structField) {
 			}
 			if f.isWrapped = isOpaque(inner, stored, dropped); !f.isWrapped {
 				for _, part := range parts {
-					part.index, part.path = append([]int{at}, part.index...), f.path+"."+part.path
-					all = append(all, part)
+					part.index, part.path = append([]int{i}, part.index...), f.path+"."+part.path
+					allFields = append(allFields, part)
 				}
 				continue
 			}
 		}
-		all = append(all, f)
+		allFields = append(allFields, f)
 	}
-	return all
+	return allFields
 }
 
 func tagOf(f reflect.StructField) string { return cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")) }
 
 // isBookkeeping reports whether a field of the struct is no part of its value.
-func isBookkeeping(of reflect.Type, f reflect.StructField) bool {
+func isBookkeeping(owner reflect.Type, f reflect.StructField) bool {
 	isLock := func(t reflect.Type) bool {
 		if t.Kind() == reflect.Pointer {
 			t = t.Elem()
@@ -183,32 +183,32 @@ func isBookkeeping(of reflect.Type, f reflect.StructField) bool {
 		return t.PkgPath() == "sync" && t.Name() != "Map"
 	}
 	if f.Name == "state" || f.Name == "sizeCache" {
-		if strings.HasPrefix(of.Field(0).Type.PkgPath(), "google.golang.org/protobuf/") {
+		if strings.HasPrefix(owner.Field(0).Type.PkgPath(), "google.golang.org/protobuf/") {
 			return true
 		}
 	}
-	return f.Name == "_" || isLock(of) || isLock(f.Type)
+	return f.Name == "_" || isLock(owner) || isLock(f.Type)
 }
 
-// in returns this field's value in the struct v. The result is invalid if the field is behind a nil embedded
-// pointer.
-func (f *structField) in(v reflect.Value) reflect.Value {
-	for _, at := range f.index {
+// valueIn returns this field's value in the struct v. The result is invalid if the field is behind a nil
+// embedded pointer.
+func (f *structField) valueIn(v reflect.Value) reflect.Value {
+	for _, i := range f.index {
 		if v = reflect.Indirect(v); !v.IsValid() {
 			break
 		}
-		v = fieldAt(v, at)
+		v = fieldAt(v, i)
 	}
 	return v
 }
 
 // fieldAt returns a struct field that can be read and set, even if it is unexported.
-func fieldAt(v reflect.Value, at int) reflect.Value {
-	f := v.Field(at)
+func fieldAt(v reflect.Value, i int) reflect.Value {
+	f := v.Field(i)
 	if f.CanInterface() {
 		return f
 	}
-	return reflect.NewAt(f.Type(), addressable(v).Field(at).Addr().UnsafePointer()).Elem()
+	return reflect.NewAt(f.Type(), addressable(v).Field(i).Addr().UnsafePointer()).Elem()
 }
 
 // addressable returns the value or else a copy, so that methods with a pointer receiver can be called.
@@ -216,7 +216,7 @@ func addressable(v reflect.Value) reflect.Value {
 	if v.CanAddr() {
 		return v
 	}
-	twin := reflect.New(v.Type()).Elem()
-	twin.Set(v)
-	return twin
+	clone := reflect.New(v.Type()).Elem()
+	clone.Set(v)
+	return clone
 }

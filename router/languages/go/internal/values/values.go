@@ -22,17 +22,17 @@ var (
 	}.DecMode())
 )
 
-func must[T any](it T, err error) T {
+func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return it
+	return value
 }
 
 // Encode returns the CBOR of a value. Equal values get the same bytes. With earlier, a value keeps the form
 // in which the first release of this client stored it, if that form holds all of the value.
 func Encode(value any, earlier bool) ([]byte, error) {
-	return encodeState{earlier: earlier}.dynamic(make([]byte, 0, 64), reflect.ValueOf(value))
+	return encodeState{earlier: earlier}.appendAny(make([]byte, 0, 64), reflect.ValueOf(value))
 }
 
 // partError says which part of a value an error is about, as in ".Lines[0].Price".
@@ -44,8 +44,8 @@ type partError struct {
 func (e *partError) Error() string { return fmt.Sprintf("%.120s: %v", e.path, e.cause) }
 func (e *partError) Unwrap() error { return e.cause }
 
-// inPart prepends a step, such as ".Price" or "[0]", to the error's path.
-func inPart(err error, format string, step any) error {
+// prependPath prepends a step, such as ".Price" or "[0]", to the error's path.
+func prependPath(err error, format string, step any) error {
 	if inner, ok := err.(*partError); ok {
 		return &partError{fmt.Sprintf(format, step) + inner.path, inner.cause}
 	}

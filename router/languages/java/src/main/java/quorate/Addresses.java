@@ -53,7 +53,7 @@ final class Addresses {
     private final Map<String, CompletableFuture<?>> lookups = new HashMap<>();
     private final Queue<Address> round = new ArrayDeque<>();
     /** The address at which the previous connection broke. Each round tries it last. */
-    private Address suspect;
+    private Address lastBroken;
     private int rounds;
     /**
      * Whether the first round has begun. An attempt at the node that the alarm has chosen comes before it.
@@ -68,17 +68,17 @@ final class Addresses {
     /** Returns the address for the next connection attempt. */
     CompletableFuture<Address> next() {
         if (!round.isEmpty()) return CompletableFuture.completedFuture(round.remove());
-        return resolve().thenApply(all -> {
-            Collections.shuffle(all);
-            if (all.remove(suspect)) all.add(suspect);
-            round.addAll(all);
+        return resolve().thenApply(resolved -> {
+            Collections.shuffle(resolved);
+            if (resolved.remove(lastBroken)) resolved.add(lastBroken);
+            round.addAll(resolved);
             hasBegun = true;
             return round.remove();
         });
     }
 
     /** Notes a failed attempt. Returns whether it was the last of its round. */
-    boolean failed() {
+    boolean recordFailure() {
         boolean isLast = hasBegun && round.isEmpty();
         if (isLast) rounds++;
         return isLast;
@@ -89,50 +89,50 @@ final class Addresses {
 
     /** The session at this address has broken, so a new round begins, which tries it last. */
     void restart(Address broken) {
-        suspect = broken;
+        lastBroken = broken;
         round.clear();
         rounds = 0;
         hasBegun = false;
     }
 
-    int count() { return all().size(); }
+    int count() { return listKnown().size(); }
 
     /**
      * Returns all addresses except this one. A single address may be a load balancer, so it is returned
      * several times instead.
      */
-    CompletableFuture<List<Address>> besides(Address own) {
-        return resolve().thenApply(all -> {
-            if (all.size() == 1) return Collections.nCopies(BALANCER_CHECKS, all.get(0));
-            all.remove(own);
-            return all;
+    CompletableFuture<List<Address>> findAlternatives(Address current) {
+        return resolve().thenApply(resolved -> {
+            if (resolved.size() == 1) return Collections.nCopies(BALANCER_CHECKS, resolved.get(0));
+            resolved.remove(current);
+            return resolved;
         });
     }
 
     /** The address to try after this one. */
     Address after(Address address) {
         resolve(); // Refreshes the addresses in the background, for the next call.
-        var all = all();
-        return all.get((all.indexOf(address) + 1) % all.size());
+        var addresses = listKnown();
+        return addresses.get((addresses.indexOf(address) + 1) % addresses.size());
     }
 
-    private List<Address> all() {
+    private List<Address> listKnown() {
         return new ArrayList<>(known.values().stream().flatMap(List::stream).toList());
     }
 
     private CompletableFuture<List<Address>> resolve() {
-        if (!link.endpoints.isDirect) return CompletableFuture.completedFuture(all());
-        var time = lookups.isEmpty() ? FIRST_LOOKUP : LATER_LOOKUP;
+        if (!link.endpoints.isDirect) return CompletableFuture.completedFuture(listKnown());
+        var timeout = lookups.isEmpty() ? FIRST_LOOKUP : LATER_LOOKUP;
         for (String name : known.keySet()) {
             if (lookups.containsKey(name) && !lookups.get(name).isDone()) continue;
             lookups.put(name, CompletableFuture.supplyAsync(() -> lookUp(name), link.threads.chores)
-                .thenAcceptAsync(found -> known.put(name, found), link.loop));
+                .thenAcceptAsync(resolved -> known.put(name, resolved), link.loop));
         }
         var result = new CompletableFuture<List<Address>>();
-        Runnable end = () -> result.complete(all());
+        Runnable finish = () -> result.complete(listKnown());
         CompletableFuture.allOf(lookups.values().toArray(CompletableFuture[]::new))
-            .whenCompleteAsync((none, error) -> end.run(), link.loop);
-        link.unless(result, time, end);
+            .whenCompleteAsync((none, error) -> finish.run(), link.loop);
+        link.runUnlessDone(result, timeout, finish);
         return result;
     }
 

@@ -33,15 +33,15 @@ final class Alarm {
         delay = usualDelay = Math.max(Math.max(1_000_000, timeout / 10), Math.min(2_000_000, timeout / 5));
     }
 
-    void pinged(Attachment attachment, long clock) {
+    void onPing(Attachment attachment, long sentAt) {
         if (wait != null) return;
-        if (clock - rangAt > timeout) delay = usualDelay;
-        wait = new Wait(attachment, clock);
+        if (sentAt - rangAt > timeout) delay = usualDelay;
+        wait = new Wait(attachment, sentAt);
     }
 
     /** Handles a healthy answer to the ping that was sent at that time. */
-    void answered(long clock) {
-        if (wait != null && clock >= wait.pingedAt) stop();
+    void onAnswer(long sentAt) {
+        if (wait != null && sentAt >= wait.pingedAt) stop();
     }
 
     void stop() {
@@ -76,9 +76,9 @@ final class Alarm {
             if ((left -= STEP_MICROS) > 0) return;
             left = Long.MAX_VALUE;
             rangAt = Clock.now();
-            link.addresses.besides(attachment.connection.address())
-                .thenCompose(all -> CompletableFuture.allOf(
-                    all.stream().map(this::check).toArray(CompletableFuture[]::new)))
+            link.addresses.findAlternatives(attachment.connection.address())
+                .thenCompose(others -> CompletableFuture.allOf(
+                    others.stream().map(this::check).toArray(CompletableFuture[]::new)))
                 .whenCompleteAsync((none, error) -> left = STEP_MICROS << Math.min(3, searches++), link.loop);
         }
 
@@ -93,7 +93,7 @@ final class Alarm {
                 checked.thenRun(() -> {
                     if (candidates.remove(connection)) connection.channel().shutdownNow();
                 });
-                link.unless(checked, CHECK_TIME, () -> checked.complete(null));
+                link.runUnlessDone(checked, CHECK_TIME, () -> checked.complete(null));
                 if (wait != this) {
                     checked.complete(null);
                     return checked;

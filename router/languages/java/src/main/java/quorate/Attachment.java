@@ -54,14 +54,14 @@ final class Attachment {
     private int probes;
     private Quorate.State state;
 
-    /** Opens the session, or takes it over. The service must answer within {@code patience}. */
-    Attachment(Session session, Endpoints.Connection connection, Duration patience) {
+    /** Opens the session, or takes it over. The service must answer within {@code openTimeout}. */
+    Attachment(Session session, Endpoints.Connection connection, Duration openTimeout) {
         this.session = session;
         this.connection = connection;
         link = session.link;
         carriers = new Carriers(this, connection);
-        pings = stream(connection, OPEN, Streams.UNLIMITED, this::promised, error -> {
-            broke(error);
+        pings = openStream(connection, OPEN, Streams.UNLIMITED, this::onPromise, error -> {
+            onStreamError(error);
             if (link.state == Quorate.State.CLOSED) disconnected.complete(null);
         });
         disconnected.thenRun(() -> {
@@ -69,11 +69,11 @@ final class Attachment {
             endFeeds();
         });
         var greeting = session.greeting();
-        greeting.get(0).addAll(clock(Clock.now()));
+        greeting.get(0).addAll(newPing(Clock.now()));
         greeting.forEach(message -> pings.sendMessage(message.bytes()));
-        until = Clock.deadline(patience);
+        until = Clock.deadline(openTimeout);
         // The periodic check is too coarse for a takeover, during which grants are expiring.
-        if (session.isMoving) link.unless(opened, patience, () -> fail("no answer in time"));
+        if (session.isMoving) link.runUnlessDone(opened, openTimeout, () -> fail("no answer in time"));
         long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
         ticker = link.loop.scheduleWithFixedDelay(
             () -> Workers.runOrLog(() -> tick(period)), period, period, TimeUnit.MICROSECONDS);
@@ -85,20 +85,20 @@ final class Attachment {
     boolean isUsable() { return isOpen && !isOver && !isLeaving; }
 
     /** Begins a gRPC call. {@code end} gets the call's error, or null if it succeeds. */
-    ClientCall<byte[], byte[]> stream(Endpoints.Connection carrier, String path, int window,
-        Consumer<Fields> each, Consumer<QuorateException> end) {
+    ClientCall<byte[], byte[]> openStream(Endpoints.Connection carrier, String path, int window,
+        Consumer<Fields> onMessage, Consumer<QuorateException> end) {
         var connected = new CompletableFuture<Void>();
         boolean isConnecting = isOpen && carrier.channel().getState(false) != ConnectivityState.READY;
         var call = Streams.start(carrier, path, window, () -> {
             connected.complete(null);
             link.flushSoon();
-        }, each, (status, trailers) -> {
+        }, onMessage, (status, trailers) -> {
             // If the caller gives up, the timer must still find out whether the port is silent.
             if (status.getCode() != Status.Code.CANCELLED) connected.complete(null);
             end.accept(Streams.error(carrier, status, trailers, id == null ? connection.hint() : ""));
         });
         if (isConnecting) {
-            link.unless(connected, CONNECT_TIME, () -> {
+            link.runUnlessDone(connected, CONNECT_TIME, () -> {
                 if (carrier.channel().getState(false) == ConnectivityState.READY) return;
                 carriers.report(carrier, Streams.cutOff(carrier, "no connection in time"));
                 call.cancel("no connection in time", null);
@@ -109,7 +109,7 @@ final class Attachment {
 
     private QuorateException unavailable(String why) { return Streams.unavailable(connection, why); }
 
-    private static Fields clock(long now) {
+    private static Fields newPing(long now) {
         return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, now);
     }
 
@@ -137,9 +137,9 @@ final class Attachment {
     void ping() {
         long now = Clock.now();
         if (now >= until) fail("no answer in time");
-        if (isUsable() && session.isMovable) link.alarm.pinged(this, now);
+        if (isUsable() && session.isMovable) link.alarm.onPing(this, now);
         if (isOver || !pings.isReady()) return;
-        var ping = clock(now).putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, session.grants.keySet());
+        var ping = newPing(now).putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, session.grants.keySet());
         if (wantsToLeave) ping.put(Wire.OPEN_REQUEST_WANTS_TO_LEAVE, Codec.BOOL, true);
         pings.sendMessage(ping.bytes());
     }
@@ -147,23 +147,23 @@ final class Attachment {
     /**
      * Handles a promise: the answer to a ping, which says until when the session and its grants are valid.
      */
-    private void promised(Fields in) {
-        long time = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
+    private void onPromise(Fields in) {
+        long validUntil = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
         // Connecting may have used up most of the first promise.
-        if (isOver || id == null && time - Clock.now() < Clock.micros(link.timeout) / 2) return;
+        if (isOver || id == null && validUntil - Clock.now() < Clock.micros(link.timeout) / 2) return;
         boolean isMovable = in.one(Wire.OPEN_RESPONSE_IS_MOVABLE, Codec.BOOL);
         if (id == null && session.isMoving) {
             if (isMovable) session.settle(true);
             else session = link.replaceSession(unavailable("the node cannot take the session over"));
         }
         session.isMovable = isMovable;
-        session.until = until = time;
+        session.until = until = validUntil;
         var times = in.list(Wire.OPEN_RESPONSE_HELD_UNTIL, Codec.INT).iterator();
         long pingedAt = in.one(Wire.OPEN_RESPONSE_CLOCK, Codec.INT);
         for (long number : in.list(Wire.OPEN_RESPONSE_HELD, Codec.INT)) {
             var held = session.grants.get(number);
             long heldUntil = times.next();
-            if (held != null) held.promised(pingedAt, heldUntil);
+            if (held != null) held.onPromise(pingedAt, heldUntil);
         }
         state = switch (in.one(Wire.OPEN_RESPONSE_STATE, Codec.STR)) {
             case "connected" -> Quorate.State.CONNECTED;
@@ -171,34 +171,34 @@ final class Attachment {
             default -> Quorate.State.SUSPENDED;
         };
         String outage = in.one(Wire.OPEN_RESPONSE_OUTAGE, Codec.STR);
-        link.unreached = outage.isEmpty() ? carriers.fault : outage;
+        link.unreachableReason = outage.isEmpty() ? carriers.fault : outage;
         if (isOpen) link.enter(state);
-        if (in.one(Wire.OPEN_RESPONSE_TROUBLE, Codec.STR).isEmpty()) link.alarm.answered(pingedAt);
+        if (in.one(Wire.OPEN_RESPONSE_TROUBLE, Codec.STR).isEmpty()) link.alarm.onAnswer(pingedAt);
         if (in.one(Wire.OPEN_RESPONSE_IS_LEAVING, Codec.BOOL)) leave();
         else if (id == null) begin(in);
     }
 
     private void begin(Fields promise) {
         id = promise.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
-        var calls = openBatch(in -> batch.answered(in), error -> {
+        var calls = openBatch(in -> batch.onResults(in), error -> {
             if (isLeaving) fail("the node has stopped");
-            else broke(error);
+            else onStreamError(error);
         });
         batch = new Batch(session, calls, promise.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT));
         // Empty calls find a balancer that sends some of them to nodes without this session.
         probes = link.endpoints.isDirect ? PROBES : 0;
-        for (int left = probes; left > 0; left--) openBatch(in -> {}, this::probed).halfClose();
+        for (int left = probes; left > 0; left--) openBatch(in -> {}, this::onProbeResult).halfClose();
         if (probes == 0) becomeOpen();
     }
 
-    private ClientCall<byte[], byte[]> openBatch(Consumer<Fields> each, Consumer<QuorateException> end) {
-        var call = stream(connection, BATCH, Streams.UNLIMITED, each, end);
+    private ClientCall<byte[], byte[]> openBatch(Consumer<Fields> onMessage, Consumer<QuorateException> end) {
+        var call = openStream(connection, BATCH, Streams.UNLIMITED, onMessage, end);
         call.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
         return call;
     }
 
-    private void probed(QuorateException error) {
-        if (error != null) broke(error);
+    private void onProbeResult(QuorateException error) {
+        if (error != null) onStreamError(error);
         else if (--probes == 0 && !isOver) becomeOpen();
     }
 
@@ -206,7 +206,7 @@ final class Attachment {
         isOpen = true;
         opened.complete(null);
         link.enter(state);
-        link.opened();
+        link.onOpened();
     }
 
     /** Sends one message with calls from the queue, if there is room. Returns whether it did. */
@@ -223,7 +223,7 @@ final class Attachment {
         link.alarm.stop();
         batch.halfClose();
         var third = link.timeout.dividedBy(3);
-        link.unless(disconnected, third.compareTo(LEAVE_TIME) < 0 ? third : LEAVE_TIME,
+        link.runUnlessDone(disconnected, third.compareTo(LEAVE_TIME) < 0 ? third : LEAVE_TIME,
             () -> fail("the node is stopping"));
     }
 
@@ -231,13 +231,13 @@ final class Attachment {
      * Handles a refused stream: it has reached another node, or its token is revoked. A movable session
      * leaves gracefully, since the batch stream may still deliver its results.
      */
-    void refused(QuorateException error) {
+    void onRefused(QuorateException error) {
         if (session.isMovable && isUsable()) askToLeave();
-        else broke(error);
+        else onStreamError(error);
     }
 
     /** Whether the service has refused a call because it does not know the call's session. */
-    static boolean isUnknown(QuorateException error) {
+    static boolean isUnknownSession(QuorateException error) {
         return error instanceof SessionLostException && error.retry == Retry.SAFE;
     }
 
@@ -245,10 +245,10 @@ final class Attachment {
      * Handles a failed stream. Does nothing if the node is leaving, since results may still arrive on the
      * batch stream.
      */
-    void broke(QuorateException error) {
+    void onStreamError(QuorateException error) {
         if (isOver || isLeaving) return;
         var why = error == null ? unavailable("the session has ended") : error;
-        if (isUnknown(why) && !isOpen && Clock.now() < until) {
+        if (isUnknownSession(why) && !isOpen && Clock.now() < until) {
             String text = "a balancer at " + connection.address() + " spreads the calls of a session over "
                 + "several nodes. Let it hash the header " + Streams.AFFINITY.name() + " or balance "
                 + "connections, or list the nodes in the URL";
@@ -265,14 +265,14 @@ final class Attachment {
         if (isOver) return;
         end(why);
         if (isLeaving && !feeds.isEmpty()) {
-            link.unless(disconnected, LINGER_TIME, () -> disconnected.complete(null));
+            link.runUnlessDone(disconnected, LINGER_TIME, () -> disconnected.complete(null));
         } else {
             disconnected.complete(null);
         }
-        link.failed(why);
+        link.onFailure(why);
     }
 
-    void ended(Feed feed) {
+    void onFeedEnded(Feed feed) {
         if (feeds.remove(feed) && feeds.isEmpty() && isOver) disconnected.complete(null);
     }
 
@@ -283,8 +283,9 @@ final class Attachment {
         }
         end(Link.closed());
         endFeeds();
-        pings.sendMessage(clock(Clock.now()).put(Wire.OPEN_REQUEST_CLOSE, Codec.BOOL, true).bytes());
-        link.unless(disconnected, Duration.ofSeconds(id == null ? 0 : 3), () -> disconnected.complete(null));
+        pings.sendMessage(newPing(Clock.now()).put(Wire.OPEN_REQUEST_CLOSE, Codec.BOOL, true).bytes());
+        link.runUnlessDone(disconnected, Duration.ofSeconds(id == null ? 0 : 3),
+            () -> disconnected.complete(null));
     }
 
     private void end(QuorateException why) {

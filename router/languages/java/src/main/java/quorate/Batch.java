@@ -10,7 +10,7 @@ import java.util.Set;
 /** The stream that carries an attachment's calls, and its back-pressure. Runs on the loop. */
 final class Batch {
     static final int MESSAGE_BYTES = 2 << 20;
-    private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
+    private static final int IN_FLIGHT_BYTES = 32 << 20, WAITING_BYTES = 20 << 20;
     /**
      * The limit on unsent bytes. gRPC buffers them in direct memory, of which a process may have only 10 MB.
      */
@@ -26,9 +26,9 @@ final class Batch {
     /** The calls that have no result yet, or that a leaving node has handed back, in the order of sending. */
     private final Map<Long, Call> sent = new LinkedHashMap<>();
     private final ClientCall<byte[], byte[]> batch;
-    private long lastId, weight, taking, unsent;
+    private long lastId, weight, waitingWeight, unsent;
     /** The time since a call that counts in {@code weight} was answered, or since {@code weight} was low. */
-    private long stalled;
+    private long stallMicros;
     private boolean isHalfClosed;
 
     Batch(Session session, ClientCall<byte[], byte[]> batch, long apiVersion) {
@@ -42,8 +42,8 @@ final class Batch {
      * clock, so that a pause of the program does not count as a stall.
      */
     void tick(long period) {
-        stalled = weight > UNDER_WAY_BYTES / 2 ? stalled + period : 0;
-        if (stalled > STALL_MICROS) session.link.flushSoon();
+        stallMicros = weight > IN_FLIGHT_BYTES / 2 ? stallMicros + period : 0;
+        if (stallMicros > STALL_MICROS) session.link.flushSoon();
     }
 
     /** Sends one message with calls from the queue, if there is room. Returns whether it did. */
@@ -54,16 +54,16 @@ final class Batch {
         for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
             var call = calls.next();
             if (call.request.needs.apiVersion() > apiVersion) {
-                call.finish(call.request.needs.unmet());
+                call.finish(call.request.needs.unmetError());
                 continue;
             }
-            if (call.waits() && taking > TAKING_BYTES) {
+            if (call.waits() && waitingWeight > WAITING_BYTES) {
                 var text = "too many calls wait to take, acquire or see a change";
                 call.finish(new OverloadedException(text, Retry.SAFE));
                 continue;
             }
-            boolean isHeldBack = weight > UNDER_WAY_BYTES && call.request.session == null;
-            if (isHeldBack && stalled > STALL_MICROS) {
+            boolean isHeldBack = weight > IN_FLIGHT_BYTES && call.request.session == null;
+            if (isHeldBack && stallMicros > STALL_MICROS) {
                 var text = "too many calls wait for the cluster, which answers none of them; give calls a "
                     + "timeout, or make fewer at once";
                 call.finish(new OverloadedException(text, Retry.SAFE));
@@ -72,7 +72,7 @@ final class Batch {
             if (isHeldBack || size + call.weight() > MESSAGE_BYTES || unsent > UNSENT_BYTES) break;
             size += call.weight();
             unsent += call.bytes().length;
-            if (call.waits()) taking += call.weight();
+            if (call.waits()) waitingWeight += call.weight();
             else weight += call.weight();
             call.session = session;
             call.batch = this;
@@ -101,21 +101,21 @@ final class Batch {
         batch.halfClose();
     }
 
-    void answered(Fields in) {
-        for (var one : in.list(Wire.BATCH_RESPONSE_RESULTS, Codec.FIELDS)) {
-            long id = one.one(Wire.RESULT_ID, Codec.INT);
-            boolean isReturned = one.one(Wire.RESULT_REPEAT, Codec.BOOL);
+    void onResults(Fields in) {
+        for (var result : in.list(Wire.BATCH_RESPONSE_RESULTS, Codec.FIELDS)) {
+            long id = result.one(Wire.RESULT_ID, Codec.INT);
+            boolean isReturned = result.one(Wire.RESULT_REPEAT, Codec.BOOL);
             var call = isReturned ? sent.get(id) : sent.remove(id);
             if (call == null) continue;
-            if (call.waits()) taking -= call.weight();
+            if (call.waits()) waitingWeight -= call.weight();
             else weight -= call.weight();
             if (isReturned) {
-                call.returned();
+                call.onHandedBack();
                 continue;
             }
-            var error = one.optional(Wire.RESULT_ERROR, Codec.ERROR);
-            if (!call.waits() && !(error instanceof CancelledException)) stalled = 0;
-            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), error);
+            var error = result.optional(Wire.RESULT_ERROR, Codec.ERROR);
+            if (!call.waits() && !(error instanceof CancelledException)) stallMicros = 0;
+            call.onResult(result.one(Wire.RESULT_RESPONSE, Codec.BYTES), error);
         }
         session.link.flushSoon();
     }

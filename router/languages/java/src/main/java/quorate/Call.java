@@ -24,7 +24,7 @@ final class Call implements Order.Entrant {
     private final Link link;
     private final List<Request.Part> parts;
     private final boolean isTransaction;
-    private QuorateException givenUp;
+    private QuorateException giveUpReason;
     private int part;
     /** The request with stored forms in place of the values that it looks for; null if it has none. */
     private byte[] rewritten;
@@ -76,7 +76,7 @@ final class Call implements Order.Entrant {
         request.limited.forEach(Held::limit);
         link.loop.execute(() -> link.order.enter(this));
         if (request.timeout != null) {
-            link.unless(outcome, request.timeout, () -> giveUp(link.timedOut()));
+            link.runUnlessDone(outcome, request.timeout, () -> giveUp(link.timedOut()));
         }
         return this;
     }
@@ -90,24 +90,26 @@ final class Call implements Order.Entrant {
     @Override
     public void begin() { prepare(0); }
 
-    private void prepare(int at) {
-        if (at == request.comparisons.size() || !request.comparisons.get(at).isFirst()) link.submit(this);
-        else search(request.comparisons.get(at), form -> prepare(at + 1));
+    private void prepare(int index) {
+        if (index == request.comparisons.size() || !request.comparisons.get(index).isFirst())
+            link.submit(this);
+        else search(request.comparisons.get(index), form -> prepare(index + 1));
     }
 
     /** Puts a stored form of the value into the request. {@code then} gets it, or null if there is none. */
     private void search(Comparison sought, Consumer<byte[]> then) {
-        var found = sought.find(Set.copyOf(tried));
-        outcome.thenRun(() -> found.cancel(false));
-        found.whenCompleteAsync((form, error) -> {
+        var search = sought.find(Set.copyOf(tried));
+        outcome.thenRun(() -> search.cancel(false));
+        search.whenCompleteAsync((form, error) -> {
             if (outcome.isDone()) return;
             if (error == null) {
                 if (form != null) rewritten = sought.replace(bytes(), form);
                 if (isTooLarge(bytes())) finish(tooLarge());
                 else then.accept(form);
-            } else if (error instanceof QuorateException own) {
-                if (own.retry == Retry.AMBIGUOUS) own.retry = Retry.SAFE; // Only the read was cut off.
-                finish(own);
+            } else if (error instanceof QuorateException failure) {
+                // Only the read was cut off.
+                if (failure.retry == Retry.AMBIGUOUS) failure.retry = Retry.SAFE;
+                finish(failure);
             } else {
                 finish(new FailedException("cannot compare the values: " + error, Retry.SAFE).because(error));
             }
@@ -126,9 +128,9 @@ final class Call implements Order.Entrant {
     /** Withdraws the call. It then fails with this reason, unless it is too late to withdraw it. */
     void giveUp(QuorateException reason) {
         link.loop.execute(() -> {
-            if (outcome.isDone() || givenUp != null) return;
+            if (outcome.isDone() || giveUpReason != null) return;
             if (!outlives) {
-                givenUp = reason;
+                giveUpReason = reason;
                 if (id == 0) {
                     link.queueOf(this).remove(this);
                     finish(reason);
@@ -137,12 +139,14 @@ final class Call implements Order.Entrant {
                 if (batch != null) {
                     batch.giveUp(id);
                 } else if (request.mode == Request.Mode.TAKE && !mayBeSent()) {
-                    finish(unknown("its node has failed")); // A takeover would not reveal the outcome either.
+                    // A takeover would not reveal the outcome either.
+                    finish(outcomeUnknown("its node has failed"));
                     return;
                 }
             }
             if (request.mode == Request.Mode.TAKE) {
-                link.unless(outcome, link.timeout, () -> conclude(unknown("it was not withdrawn in time")));
+                link.runUnlessDone(outcome, link.timeout,
+                    () -> conclude(outcomeUnknown("it was not withdrawn in time")));
             } else {
                 if (request.mode != Request.Mode.READ) reason.retry = Retry.AMBIGUOUS;
                 conclude(reason);
@@ -150,28 +154,28 @@ final class Call implements Order.Entrant {
         });
     }
 
-    void answered(byte[] response, QuorateException error) {
+    void onResult(byte[] response, QuorateException error) {
         id = 0;
         if (request.receiver != null && error == null) request.receiver.isReceiving = false;
         if (request.mode == Request.Mode.TAKE && error == null && !outcome.isDone()) {
-            session.claims.arrived(request, response);
+            session.claims.onResponse(request, response);
         }
         if (isInDoubt && error == null) {
             if (request.repeat == Request.Repeat.ALWAYS_TRUE) {
                 response = new Fields().put(Wire.RESULT, Codec.BOOL, true).bytes();
             } else if (hasFalse(response)) {
-                error = unknown("its node has failed, and the task is no longer held");
+                error = outcomeUnknown("its node has failed, and the task is no longer held");
             }
             isInDoubt = false;
         }
         responses.writeBytes(response);
-        if (error instanceof CancelledException && givenUp != null && !outcome.isDone()) {
-            givenUp.retry = error.retry;
-            finish(givenUp);
-        } else if (error == null && givenUp == null && part + 1 < parts.size()) {
+        if (error instanceof CancelledException && giveUpReason != null && !outcome.isDone()) {
+            giveUpReason.retry = error.retry;
+            finish(giveUpReason);
+        } else if (error == null && giveUpReason == null && part + 1 < parts.size()) {
             part++;
             link.submit(this);
-        } else if (error == null && givenUp == null && response.length == 0 // Protobuf omits false.
+        } else if (error == null && giveUpReason == null && response.length == 0 // Protobuf omits false.
             && !request.comparisons.isEmpty() && !request.comparisons.get(0).isFirst()) {
             search(request.comparisons.get(0), this::retry);
         } else {
@@ -188,13 +192,13 @@ final class Call implements Order.Entrant {
      * Handles a call that a leaving node has handed back without running it. It keeps its place for the next
      * node.
      */
-    void returned() {
+    void onHandedBack() {
         id = 0;
-        if (givenUp != null) withdrawn();
+        if (giveUpReason != null) finishWithdrawn();
     }
 
     /** Handles the end of the call's batch stream. */
-    void cutOff() {
+    void onBatchEnded() {
         batch = null;
         if (id != 0 && request.receiver != null) request.receiver.isReceiving = true;
     }
@@ -208,26 +212,26 @@ final class Call implements Order.Entrant {
      */
     boolean settle(boolean hasMoved, QuorateException why) {
         if (isFinished) return false;
-        boolean isSafe = hasMoved ? mayBeSent() : id == 0 || request.isHarmless && givenUp == null;
+        boolean isSafe = hasMoved ? mayBeSent() : id == 0 || request.isHarmless && giveUpReason == null;
         if (id != 0 && endsGrants()) isInDoubt = true;
         id = 0;
-        if (!isSafe) finish(unknown(why.getMessage()));
-        else if (givenUp != null) withdrawn();
+        if (!isSafe) finish(outcomeUnknown(why.getMessage()));
+        else if (giveUpReason != null) finishWithdrawn();
         return !isFinished;
     }
 
-    private void withdrawn() {
-        if (!outcome.isDone()) givenUp.retry = Retry.SAFE;
-        finish(givenUp);
+    private void finishWithdrawn() {
+        if (!outcome.isDone()) giveUpReason.retry = Retry.SAFE;
+        finish(giveUpReason);
     }
 
     /** Finishes a call whose grants lost their session before the call was sent, or sent again. */
-    void orphaned() {
-        if (isInDoubt) finish(unknown("the session is lost"));
+    void onSessionLost() {
+        if (isInDoubt) finish(outcomeUnknown("the session is lost"));
         else finish(request.isFalseIfLost ? null : new SessionLostException("the grant is lost", Retry.SAFE));
     }
 
-    private QuorateException unknown(String why) {
+    private QuorateException outcomeUnknown(String why) {
         return new OutcomeUnknownException(request.path + " may have taken effect: " + why, Retry.AMBIGUOUS);
     }
 
@@ -240,7 +244,7 @@ final class Call implements Order.Entrant {
             if (error instanceof QueueFullException) error.index += parts.get(part).before();
         }
         if (isTransaction) request.ended.forEach(held -> held.resume(error));
-        request.limited.keySet().forEach(Held::limited);
+        request.limited.keySet().forEach(Held::onLimitDone);
         if (!request.limited.isEmpty() && session != null) link.ping();
         conclude(error);
     }

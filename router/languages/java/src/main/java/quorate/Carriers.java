@@ -21,7 +21,7 @@ final class Carriers {
 
     private final Attachment attachment;
     /** The open channels, except the channel of the pings. */
-    private final List<ManagedChannel> added = new ArrayList<>();
+    private final List<ManagedChannel> extraChannels = new ArrayList<>();
     private Endpoints.Connection current;
     private Addresses.Address address;
     private long redialAt = Long.MIN_VALUE;
@@ -42,7 +42,7 @@ final class Carriers {
         boolean isStale = hasFailed || current.channel().getState(false) == ConnectivityState.IDLE;
         var link = attachment.link;
         if (isStale && !isDialing && link.endpoints.isDirect && Clock.now() >= redialAt) redial();
-        if (isDialing) link.unbegun.add(feed);
+        if (isDialing) link.waitingFeeds.add(feed);
         else feed.open(attachment, current);
     }
 
@@ -52,11 +52,11 @@ final class Carriers {
         var old = current;
         var target = address;
         CompletableFuture.supplyAsync(() -> link.endpoints.redial(link, old, target), link.threads.chores)
-            .whenCompleteAsync(this::dialed, link.loop);
+            .whenCompleteAsync(this::onDialed, link.loop);
         isDialing = true;
     }
 
-    private void dialed(Endpoints.Connection next, Throwable error) {
+    private void onDialed(Endpoints.Connection next, Throwable error) {
         isDialing = false;
         redialAt = Clock.now() + REDIAL_MICROS;
         hasFailed = error != null;
@@ -64,10 +64,10 @@ final class Carriers {
             fault = error.getCause().toString();
         } else {
             current = next;
-            added.add(next.channel());
+            extraChannels.add(next.channel());
         }
         closeUnused();
-        if (!attachment.isOver) Link.drain(attachment.link.unbegun, attachment.link::submit);
+        if (!attachment.isOver) Link.drain(attachment.link.waitingFeeds, attachment.link::submit);
     }
 
     /**
@@ -82,12 +82,12 @@ final class Carriers {
     }
 
     void closeUnused() {
-        for (var channel : List.copyOf(added)) {
+        for (var channel : List.copyOf(extraChannels)) {
             boolean isUsed = channel == current.channel() && !attachment.isOver
                 || attachment.feeds.stream().anyMatch(feed -> feed.carrier.channel() == channel);
             if (isUsed) continue;
             channel.shutdownNow();
-            added.remove(channel);
+            extraChannels.remove(channel);
         }
     }
 }

@@ -31,7 +31,7 @@ final class Child {
     Child(String program, String url, String token) {
         // Java 17 passes variables in the locale's encoding, which may be ASCII.
         url = Pattern.compile("\\P{ASCII}+").matcher(url)
-            .replaceAll(it -> URLEncoder.encode(it.group(), UTF_8));
+            .replaceAll(match -> URLEncoder.encode(match.group(), UTF_8));
         command = new ProcessBuilder(
             program == null ? "quorate" : program, "proxy", "--child", "--listen", "127.0.0.1:0");
         var environment = command.environment();
@@ -40,7 +40,7 @@ final class Child {
         var file = Pattern.compile("(?<=[?&])token_file=([^&]+)&?").matcher(url);
         if (file.find()) { // The proxy accepts token_file only as an environment variable.
             environment.remove("QUORATE_TOKEN");
-            environment.put("QUORATE_TOKEN_FILE", Endpoints.decoded(file.group(1)));
+            environment.put("QUORATE_TOKEN_FILE", Endpoints.urlDecode(file.group(1)));
             environment.put("QUORATE_URL", file.replaceFirst("").replaceFirst("[?&]$", ""));
         }
         if (token != null) {
@@ -59,17 +59,17 @@ final class Child {
     String address() {
         String known = address;
         if (known != null && process.isAlive()) return known;
-        var started = start();
-        var complaint = read(() -> started.errorReader().lines().reduce("", (kept, line) -> {
+        var child = start();
+        var errorOutput = read(() -> child.errorReader().lines().reduce("", (kept, line) -> {
             System.err.println(line);
             return kept.substring(Math.max(0, kept.length() - KEPT_CHARS)) + " " + line;
         }));
-        var ready = read(() -> started.inputReader().lines().filter(line -> line.startsWith(READY))
+        var ready = read(() -> child.inputReader().lines().filter(line -> line.startsWith(READY))
             .findFirst().orElse(null));
         String line = await(ready, START_SECONDS);
         if (line != null) return address = line.substring(READY.length()).strip();
-        String why = Objects.requireNonNullElse(await(complaint, END_SECONDS), " it does not answer");
-        if (end(started, END_SECONDS) && started.exitValue() == 2) {
+        String why = Objects.requireNonNullElse(await(errorOutput, END_SECONDS), " it does not answer");
+        if (end(child, END_SECONDS) && child.exitValue() == 2) {
             throw QuorateException.invalid("`quorate proxy` refuses its settings:" + why);
         }
         throw new UnavailableException("`quorate proxy` did not start:" + why, Retry.SAFE);

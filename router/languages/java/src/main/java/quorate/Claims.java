@@ -28,25 +28,25 @@ final class Claims {
     Claims(Session session) { this.session = session; }
 
     /** Notes the grants in a response, before the caller can see them. */
-    void arrived(Request request, byte[] response) {
+    void onResponse(Request request, byte[] response) {
         if (request.ticket == 0 && request.steps.stream().allMatch(step -> step.ticket == 0)) return;
         var results = Fields.parse(response, null).list(Wire.RESULT, Codec.FIELDS);
-        for (int at = 0; at < results.size(); at++) {
-            var one = results.get(at);
+        for (int i = 0; i < results.size(); i++) {
+            var result = results.get(i);
             if (request.ticket == 0) {
-                arrived(request.steps.get(at), one.one(Wire.RESULT_RESPONSE, Codec.BYTES));
+                onResponse(request.steps.get(i), result.one(Wire.RESULT_RESPONSE, Codec.BYTES));
             } else {
-                byte[] ticket = one.one(request.ticket, Codec.BYTES);
-                long until = one.one(Wire.GRANT_UNTIL, Codec.INT);
-                undecoded.put(one.one(Wire.GRANT_HELD, Codec.INT), new Undecoded(ticket, until));
+                byte[] ticket = result.one(request.ticket, Codec.BYTES);
+                long until = result.one(Wire.GRANT_UNTIL, Codec.INT);
+                undecoded.put(result.one(Wire.GRANT_HELD, Codec.INT), new Undecoded(ticket, until));
             }
         }
     }
 
-    void decoded(long number) { undecoded.remove(number); }
+    void onDecoded(long number) { undecoded.remove(number); }
 
     /** Returns the messages of a takeover. The first one also lists the grants to renew. */
-    List<Fields> messages() {
+    List<Fields> buildMessages() {
         var claims = new LinkedHashMap<Long, Fields>();
         undecoded.values().removeIf(grant -> Clock.now() >= grant.until);
         undecoded.forEach((number, grant) -> claims.put(number, claim(number, grant.ticket, false)));

@@ -26,8 +26,8 @@ final class Clock {
     private Clock() {}
 
     static long now() {
-        if (Math.abs(wall() - awake() - lead) > TICK) explainLeap();
-        return awake() + slept;
+        if (Math.abs(wallMicros() - awakeMicros() - lead) > TICK) accountForLeap();
+        return awakeMicros() + slept;
     }
 
     /** Converts to microseconds, capped so that adding the result to the clock cannot overflow. */
@@ -36,13 +36,13 @@ final class Clock {
     /** The deadline of a timeout; null means no timeout. */
     static long deadline(Duration time) { return now() + micros(time == null ? Quorate.FOREVER : time); }
 
-    private static long awake() { return (System.nanoTime() - START_NANOS) / 1000; }
+    private static long awakeMicros() { return (System.nanoTime() - START_NANOS) / 1000; }
 
-    private static long wall() { return (System.currentTimeMillis() - START_MILLIS) * 1000; }
+    private static long wallMicros() { return (System.currentTimeMillis() - START_MILLIS) * 1000; }
 
-    private static synchronized void explainLeap() {
-        long ahead = wall() - awake(), uptime = START_UPTIME < 0 ? -1 : uptime();
-        slept = Math.max(slept, uptime < 0 ? ahead : uptime - START_UPTIME - awake() + TICK);
+    private static synchronized void accountForLeap() {
+        long ahead = wallMicros() - awakeMicros(), uptime = START_UPTIME < 0 ? -1 : uptime();
+        slept = Math.max(slept, uptime < 0 ? ahead : uptime - START_UPTIME - awakeMicros() + TICK);
         lead = ahead; // Last, so that no thread skips this method and reads the old value of slept.
     }
 

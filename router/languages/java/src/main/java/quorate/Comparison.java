@@ -59,23 +59,23 @@ record Comparison(
      */
     CompletableFuture<byte[]> find(Set<ByteBuffer> tried) {
         var chores = target.link().threads.chores;
-        var found = new CompletableFuture<byte[]>();
-        CompletableFuture.supplyAsync(() -> normal(codec, expected), chores).thenCompose(wanted -> {
+        var result = new CompletableFuture<byte[]>();
+        CompletableFuture.supplyAsync(() -> normalize(codec, expected), chores).thenCompose(wanted -> {
             if (wanted == null) return CompletableFuture.completedFuture(null);
             var request = new Request(target, reader.path, Request.Mode.READ);
             request.fields.putPresent(READER_KEY, Codec.BYTES, key)
                 .put(reader.level, Wire.ofReadLevel(), ReadLevel.LINEARIZABLE);
             var candidates = new Cursor<>(request, in -> in.one(Wire.RESULT, Codec.BYTES));
-            found.whenComplete((form, error) -> candidates.close());
-            return new Listening<>(candidates, chores, stored -> {
+            result.whenComplete((form, error) -> candidates.close());
+            return new ListenerLoop<>(candidates, chores, stored -> {
                 boolean isNew = !Arrays.equals(stored, expected) && !tried.contains(ByteBuffer.wrap(stored));
-                if (isNew && Arrays.equals(normal(codec, stored), wanted)) found.complete(stored);
+                if (isNew && Arrays.equals(normalize(codec, stored), wanted)) result.complete(stored);
             }).start();
         }).whenComplete((none, error) -> {
-            if (error == null) found.complete(null);
-            else found.completeExceptionally(error.getCause());
+            if (error == null) result.complete(null);
+            else result.completeExceptionally(error.getCause());
         });
-        return found;
+        return result;
     }
 
     static boolean hasOneForm(Object value) {
@@ -88,10 +88,10 @@ record Comparison(
      * Returns canonical bytes, which are equal for all forms of a value. Returns null if the value has only
      * one form, or does not fit the type.
      */
-    private static <T> byte[] normal(Codec<T> codec, byte[] data) {
+    private static <T> byte[] normalize(Codec<T> codec, byte[] data) {
         try {
             T value = new Fields().decode(in -> codec.read().apply(data, in));
-            return hasOneForm(value) ? null : Cbor.normal((byte[]) codec.write().apply(value));
+            return hasOneForm(value) ? null : Cbor.normalize((byte[]) codec.write().apply(value));
         } catch (UnreadableException | InvalidArgumentException other) {
             return null;
         }

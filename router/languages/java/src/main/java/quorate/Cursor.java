@@ -45,7 +45,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** Whether a consumer's stream waits for the request for its next entry. */
     boolean mustAsk;
     /** For a consumer: maps each thread's id to the index of its last entry, until that thread asks again. */
-    final Map<Long, Long> inWork = new HashMap<>();
+    final Map<Long, Long> inProgress = new HashMap<>();
     private long pauseUntil = Long.MIN_VALUE;
     volatile boolean isClosed;
     boolean hasBegun;
@@ -67,13 +67,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     boolean hasItem(Fields response) { return true; }
 
     /** Converts the error that has ended the gRPC call into the error that the program gets. */
-    QuorateException reported(QuorateException error) { return error; }
+    QuorateException translateError(QuorateException error) { return error; }
 
     /** Called when the cursor has moved past this response. */
-    void passed(Fields response) { hasBegun = true; }
+    void onPassed(Fields response) { hasBegun = true; }
 
     /** Called when the program gets the item of this response. */
-    void delivered(Fields response) {}
+    void onDelivered(Fields response) {}
 
     final void onArrival(Runnable action) {
         wake = action;
@@ -81,13 +81,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     }
 
     private void begin() {
-        var own = feed = new Feed(nextRequest(), thread, wake);
+        var newFeed = feed = new Feed(nextRequest(), thread, wake);
         var link = request.link;
         long now = Clock.now();
         long pause = Math.max(pauseUntil, now) - now;
-        link.loop.schedule(() -> link.order.enter(own), pause, TimeUnit.MICROSECONDS);
+        link.loop.schedule(() -> link.order.enter(newFeed), pause, TimeUnit.MICROSECONDS);
         pauseUntil = now + pause + PAUSE_MICROS;
-        cancel = Threads.cleaner().register(this, own::cancel);
+        cancel = Threads.cleaner().register(this, newFeed::cancel);
         if (isClosed) cancel.clean();
     }
 
@@ -97,7 +97,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         // Asking would say that the last entry is done, but the interrupt may have cut its work short.
         if (mustAsk && Thread.currentThread().isInterrupted()) throw QuorateException.interrupted();
         if (feed == null) begin();
-        if (mustAsk) feed.ask(firstInWork());
+        if (mustAsk) feed.ask(buildNextRequest());
         mustAsk = false;
         Feed.Arrival arrival;
         try {
@@ -112,7 +112,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             feed.makeRoom();
             try {
                 if (hasItem(arrival.response())) next = arrival.response();
-                else passed(arrival.response());
+                else onPassed(arrival.response());
             } catch (QuorateException broken) {
                 failure = broken;
                 cancel.clean();
@@ -124,15 +124,15 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         } else if (error == null || isClosed) {
             close();
         } else {
-            failure = (QuorateException) reported(error).fillInStackTrace();
+            failure = (QuorateException) translateError(error).fillInStackTrace();
         }
         return true;
     }
 
     /** Returns the request for a consumer's next entry. */
-    private byte[] firstInWork() {
-        inWork.remove(Thread.currentThread().getId());
-        Long first = inWork.values().stream().min(Long::compare).orElse(null);
+    private byte[] buildNextRequest() {
+        inProgress.remove(Thread.currentThread().getId());
+        Long first = inProgress.values().stream().min(Long::compare).orElse(null);
         return new Fields().putPresent(Wire.CONSUME_FROM, Codec.INT, first).bytes();
     }
 
@@ -162,8 +162,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         if (!hasNext()) throw new NoSuchElementException();
         var response = next;
         next = null;
-        delivered(response);
-        passed(response);
+        onDelivered(response);
+        onPassed(response);
         return response.decode(read);
     }
 
@@ -208,7 +208,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
      * ends with the items, or with the first error, which is also logged. Cancelling it closes the cursor.
      */
     public final CompletableFuture<Void> listen(Consumer<? super T> listener) {
-        return listen(listener, Listening::rethrow);
+        return listen(listener, ListenerLoop::rethrow);
     }
 
     /** Like the other {@code listen}, but continues after an item that does not fit its type. */
@@ -216,7 +216,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             Consumer<? super T> listener, Consumer<? super UnreadableException> onUnreadable) {
         boolean isNested = Threads.isInCallback();
         Executor executor = task -> request.link.threads.callBack(task, isNested);
-        var future = new Listening<>(this, executor, listener, onUnreadable).start();
+        var future = new ListenerLoop<>(this, executor, listener, onUnreadable).start();
         future.whenComplete((none, error) -> { // Log the error, since few programs check the future.
             if (error instanceof CompletionException && !(error.getCause() instanceof ClientClosedException)) {
                 var text = "a listener of " + request.path + " has ended";

@@ -45,14 +45,14 @@ final class Endpoints {
             throw QuorateException.invalid("a URL is quorate[s][+grpc]://HOST:PORT,HOST:PORT/NAMESPACE");
         }
         // As in Python, a + and a % that begins no escape stand for themselves.
-        String path = decoded(Objects.toString(parts.group(4), "")
+        String path = urlDecode(Objects.toString(parts.group(4), "")
             .replaceAll("%(?!\\p{XDigit}{2})", "%25").replace("+", "%2B"));
         namespace = settings.namespace != null || path.isEmpty() ? settings.namespace : path;
         isDirect = parts.group(2) != null;
         hasTls = isDirect && parts.group(1) != null;
         if (isDirect) {
             addresses.addAll(List.of(parts.group(3).split(",", -1)));
-            if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::option);
+            if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::parseOption);
             secret = files.containsKey("token_file")
                 ? settings.token : setting(settings.token, "QUORATE_TOKEN");
             secretFile = setting(files.get("token_file"), "QUORATE_TOKEN_FILE");
@@ -69,15 +69,15 @@ final class Endpoints {
         }
     }
 
-    private void option(String text) {
+    private void parseOption(String text) {
         if (!text.matches(hasTls ? "(ca|cert|key|token_file)=.+" : "token_file=.+")) {
             throw QuorateException.invalid(
                 "a URL's options are token_file, and with quorates ca, cert and key");
         }
-        files.put(text.split("=")[0], decoded(text.split("=", 2)[1]));
+        files.put(text.split("=")[0], urlDecode(text.split("=", 2)[1]));
     }
 
-    static String decoded(String text) {
+    static String urlDecode(String text) {
         try {
             return URLDecoder.decode(text, UTF_8);
         } catch (IllegalArgumentException error) {
@@ -85,9 +85,9 @@ final class Endpoints {
         }
     }
 
-    private static String setting(String given, String variable) {
-        String found = given == null ? System.getenv(variable) : given;
-        return found == null || found.isBlank() ? null : found.strip();
+    private static String setting(String configured, String variable) {
+        String value = configured == null ? System.getenv(variable) : configured;
+        return value == null || value.isBlank() ? null : value.strip();
     }
 
     /**
@@ -103,12 +103,12 @@ final class Endpoints {
     Connection connect(Threads threads, Address wanted) {
         try {
             var address = child == null ? wanted : new Address(child.address(), null);
-            String shown = secret != null || secretFile == null ? secret : readSecret();
-            if (isDirect && "".equals(shown)) {
+            String bearer = secret != null || secretFile == null ? secret : readSecret();
+            if (isDirect && "".equals(bearer)) {
                 throw QuorateException.invalid(
                     secretFile + " is empty: `quorate token create` makes a token");
             }
-            return dial(threads, address, shown, UUID.randomUUID().toString(), null);
+            return dial(threads, address, bearer, UUID.randomUUID().toString(), null);
         } catch (FileSystemException error) {
             throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
@@ -126,8 +126,8 @@ final class Endpoints {
      */
     boolean hasNewToken(Connection current) {
         try {
-            String found = readSecret();
-            return !found.isEmpty() && !found.equals(current.secret());
+            String token = readSecret();
+            return !token.isEmpty() && !token.equals(current.secret());
         } catch (IOException unreadable) {
             return false;
         }
@@ -143,12 +143,12 @@ final class Endpoints {
         }
     }
 
-    private Connection dial(Threads threads, Address address, String shown, String affinity,
+    private Connection dial(Threads threads, Address address, String bearer, String affinity,
         Duration keepAlive) throws IOException {
         boolean isUnix = address.name().startsWith(Channels.UNIX);
-        if (shown != null && !hasTls && !isUnix) checkPrivate(address);
+        if (bearer != null && !hasTls && !isUnix) checkPrivate(address);
         var channel = channels(threads, isUnix).open(address, credentials(), keepAlive);
-        return new Connection(address, channel, shown, hint(), affinity);
+        return new Connection(address, channel, bearer, hint(), affinity);
     }
 
     private synchronized Channels channels(Threads threads, boolean isUnix) {
@@ -159,9 +159,9 @@ final class Endpoints {
 
     private void checkPrivate(Address address) throws IOException {
         if (isDirect && !System.getenv().getOrDefault("QUORATE_PLAINTEXT_TOKEN", "").matches("0?")) return;
-        var found = address.ip() == null ? InetAddress.getAllByName(address.host())
+        var ips = address.ip() == null ? InetAddress.getAllByName(address.host())
             : new InetAddress[] {address.ip()};
-        if (Stream.of(found).allMatch(InetAddress::isLoopbackAddress)) return;
+        if (Stream.of(ips).allMatch(InetAddress::isLoopbackAddress)) return;
         throw QuorateException.invalid(address.name() + " is not on loopback, so others could read the "
             + (isDirect
                 ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
@@ -189,7 +189,7 @@ final class Endpoints {
     }
 
     /** Records that no session could be opened on the latest connection. */
-    void failed() {
+    void onFailedAttempt() {
         if (child != null) child.distrust();
     }
 

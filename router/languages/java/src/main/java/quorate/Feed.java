@@ -41,22 +41,22 @@ final class Feed implements Order.Entrant {
     @Override
     public void begin() { link.submit(this); }
 
-    void open(Attachment in, Endpoints.Connection connection) {
+    void open(Attachment owner, Endpoints.Connection connection) {
         carrier = connection;
-        attachment = in;
-        in.feeds.add(this);
-        call = in.stream(carrier, request.path, WINDOW, this::received, error -> {
-            if (!hasResponse && !isOver) in.carriers.report(carrier, error);
+        attachment = owner;
+        owner.feeds.add(this);
+        call = owner.openStream(carrier, request.path, WINDOW, this::onResponse, error -> {
+            if (!hasResponse && !isOver) owner.carriers.report(carrier, error);
             // The next attachment reads the token's file again.
             boolean isRevoked = error instanceof UnauthenticatedException;
-            if (isRevoked || Attachment.isUnknown(error)) in.refused(error);
+            if (isRevoked || Attachment.isUnknownSession(error)) owner.onRefused(error);
             end(isRevoked ? Streams.unavailable(carrier, "the session's token is no longer valid") : error);
         });
-        call.sendMessage(request.bytes(in.id));
+        call.sendMessage(request.bytes(owner.id));
         if (request.mode != Request.Mode.PULL) call.halfClose();
     }
 
-    private void received(Fields response) {
+    private void onResponse(Fields response) {
         if (!hasResponse) attachment.carriers.report(carrier, null);
         hasResponse = true;
         arrive(new Arrival(response, null));
@@ -65,8 +65,8 @@ final class Feed implements Order.Entrant {
     void end(QuorateException error) {
         arrive(new Arrival(null, error));
         isOver = true;
-        if (attachment == null) link.unbegun.remove(this);
-        else attachment.ended(this);
+        if (attachment == null) link.waitingFeeds.remove(this);
+        else attachment.onFeedEnded(this);
     }
 
     private void arrive(Arrival arrival) {
@@ -78,19 +78,19 @@ final class Feed implements Order.Entrant {
     // Any thread may call the following methods.
 
     /** Asks gRPC for one more response, after the reader has taken one from the queue. */
-    void makeRoom() { act(() -> call.request(1)); }
+    void makeRoom() { runOnLoop(() -> call.request(1)); }
 
     /** Requests the next item from a method that sends items only on demand. */
-    void ask(byte[] more) { act(() -> call.sendMessage(more)); }
+    void ask(byte[] message) { runOnLoop(() -> call.sendMessage(message)); }
 
     void cancel() {
-        act(() -> {
+        runOnLoop(() -> {
             end(null);
             if (call != null) call.cancel("closed", null);
         });
     }
 
-    private void act(Runnable action) {
+    private void runOnLoop(Runnable action) {
         link.loop.execute(() -> {
             if (!isOver) action.run();
         });

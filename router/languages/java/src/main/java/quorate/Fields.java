@@ -44,10 +44,10 @@ final class Fields {
 
     /** Replaces the bytes of one of the fields with that number. */
     void change(int number, int index, UnaryOperator<byte[]> change) {
-        for (var all = fields.listIterator(); all.hasNext(); ) {
-            var field = all.next();
+        for (var iterator = fields.listIterator(); iterator.hasNext(); ) {
+            var field = iterator.next();
             if (field.number == number && index-- == 0) {
-                all.set(new Field(number, change.apply((byte[]) field.raw)));
+                iterator.set(new Field(number, change.apply((byte[]) field.raw)));
             }
         }
     }
@@ -56,21 +56,21 @@ final class Fields {
         var out = new ByteArrayOutputStream(128);
         for (var field : fields) {
             if (field.raw instanceof byte[] data) {
-                varint(out, field.number << 3 | WireFormat.WIRETYPE_LENGTH_DELIMITED);
-                varint(out, data.length);
+                writeVarint(out, field.number << 3 | WireFormat.WIRETYPE_LENGTH_DELIMITED);
+                writeVarint(out, data.length);
                 out.writeBytes(data);
             } else if (field.raw instanceof Double real) {
-                varint(out, field.number << 3 | WireFormat.WIRETYPE_FIXED64);
+                writeVarint(out, field.number << 3 | WireFormat.WIRETYPE_FIXED64);
                 for (int bit = 0; bit < 64; bit += 8) out.write((int) (Double.doubleToLongBits(real) >> bit));
             } else {
-                varint(out, field.number << 3 | WireFormat.WIRETYPE_VARINT);
-                varint(out, (Long) field.raw);
+                writeVarint(out, field.number << 3 | WireFormat.WIRETYPE_VARINT);
+                writeVarint(out, (Long) field.raw);
             }
         }
         return out.toByteArray();
     }
 
-    private static void varint(ByteArrayOutputStream out, long rest) {
+    private static void writeVarint(ByteArrayOutputStream out, long rest) {
         for (; rest >>> 7 != 0; rest >>>= 7) out.write((int) rest | 0x80);
         out.write((int) rest);
     }
@@ -111,12 +111,12 @@ final class Fields {
 
     /** Reads the message, and then throws the first error that {@link #note} has recorded, if any. */
     <T> T decode(Function<Fields, T> read) {
-        var own = new Fields().addAll(this);
-        own.session = session;
-        T result = read.apply(own);
-        if (own.unreadable == null) return result;
-        own.unreadable.partial = result;
-        throw own.unreadable;
+        var copy = new Fields().addAll(this);
+        copy.session = session;
+        T result = read.apply(copy);
+        if (copy.unreadable == null) return result;
+        copy.unreadable.partial = result;
+        throw copy.unreadable;
     }
 
     Object raw(int number) {
@@ -129,29 +129,30 @@ final class Fields {
     <T> T optional(int number, Codec<T> codec) { return raw(number) == null ? null : one(number, codec); }
 
     <T> List<T> list(int number, Codec<T> codec) {
-        var all = new ArrayList<T>();
+        var values = new ArrayList<T>();
         boolean isReal = codec == Codec.SECONDS, packs = isReal || codec == Codec.INT || codec == Codec.BOOL;
         try {
             for (var field : fields) {
                 if (field.number != number) continue;
                 if (packs && field.raw instanceof byte[] packed) {
                     for (var in = CodedInputStream.newInstance(packed); !in.isAtEnd(); ) {
-                        all.add(codec.read().apply(isReal ? (Object) in.readDouble() : in.readInt64(), this));
+                        values.add(
+                            codec.read().apply(isReal ? (Object) in.readDouble() : in.readInt64(), this));
                     }
                 } else {
-                    all.add(codec.read().apply(field.raw, this));
+                    values.add(codec.read().apply(field.raw, this));
                 }
             }
         } catch (IOException error) {
             throw malformed(error);
         }
-        return all;
+        return values;
     }
 
     <K, V> Map<K, V> dict(int number, Codec<Map.Entry<K, V>> codec) {
-        var all = new Found<K, V>();
-        list(number, codec).forEach(pair -> all.put(pair.getKey(), pair.getValue()));
-        return all;
+        var entries = new Found<K, V>();
+        list(number, codec).forEach(pair -> entries.put(pair.getKey(), pair.getValue()));
+        return entries;
     }
 
     long sum(int number) { return list(number, Codec.INT).stream().mapToLong(it -> it).sum(); }

@@ -12,7 +12,7 @@ final class Following<T> extends Cursor<T> {
     private static final long UNKNOWN = -1;
 
     /** The number of the request's field {@code from}. */
-    private final int from;
+    private final int fromField;
     private final boolean isConsumer;
     /** Whether the current gRPC call requests the log's bounds. */
     private boolean needsBounds;
@@ -21,12 +21,12 @@ final class Following<T> extends Cursor<T> {
     /** The next index for the program, the revision of the entry before it, and the log's first index. */
     private long expected = UNKNOWN, revision = UNKNOWN, first;
 
-    Following(Request request, Function<Fields, T> read, int from) {
+    Following(Request request, Function<Fields, T> read, int fromField) {
         super(request, read);
-        this.from = from;
+        this.fromField = fromField;
         isConsumer = request.mode == Request.Mode.PULL;
         // If the service chose the start, a second stream could not begin at the same entry.
-        needsBounds = !isConsumer && request.fields.raw(from) == null;
+        needsBounds = !isConsumer && request.fields.raw(fromField) == null;
     }
 
     @Override
@@ -37,8 +37,8 @@ final class Following<T> extends Cursor<T> {
             return info;
         }
         if (!isConsumer && expected != UNKNOWN) {
-            request.fields.remove(from);
-            request.fields.put(from, Codec.INT, revision == UNKNOWN ? expected : expected - 1);
+            request.fields.remove(fromField);
+            request.fields.put(fromField, Codec.INT, revision == UNKNOWN ? expected : expected - 1);
         }
         return request;
     }
@@ -68,14 +68,16 @@ final class Following<T> extends Cursor<T> {
             return false;
         }
         long index = result.one(Wire.ENTRY_INDEX, Codec.INT);
-        long written = result.one(Wire.ENTRY_REVISION, Codec.INT);
+        long entryRevision = result.one(Wire.ENTRY_REVISION, Codec.INT);
         if (index < expected) {
-            if (index == expected - 1 ? written != revision : written > revision) throw replaced();
+            if (index == expected - 1 ? entryRevision != revision : entryRevision > revision) {
+                throw replacedError();
+            }
             mustAsk = isConsumer;
             return false;
         }
         // A consumer also skips entries if the program has saved a later position.
-        if (index > expected && (!isConsumer || first > expected)) throw missed(index);
+        if (index > expected && (!isConsumer || first > expected)) throw missedError(index);
         isResuming = false;
         return true;
     }
@@ -84,28 +86,29 @@ final class Following<T> extends Cursor<T> {
         long next = info.one(Wire.INFO_NEXT, Codec.INT);
         first = info.one(Wire.INFO_FIRST, Codec.INT);
         if (expected == UNKNOWN) expected = next;
-        else if (next < expected) throw replaced();
-        else if (first > expected && !isConsumer) throw missed(first); // A consumer's stream reports the gap.
+        else if (next < expected) throw replacedError();
+        // A consumer's stream reports such a gap itself.
+        else if (first > expected && !isConsumer) throw missedError(first);
     }
 
     @Override
-    void delivered(Fields response) {
+    void onDelivered(Fields response) {
         var entry = response.one(Wire.RESULT, Codec.FIELDS);
         expected = entry.one(Wire.ENTRY_INDEX, Codec.INT) + 1;
         revision = entry.one(Wire.ENTRY_REVISION, Codec.INT);
         mustAsk = isConsumer;
-        if (isConsumer) inWork.put(Thread.currentThread().getId(), expected - 1);
+        if (isConsumer) inProgress.put(Thread.currentThread().getId(), expected - 1);
     }
 
-    private static QuorateException replaced() {
+    private static QuorateException replacedError() {
         var text = "the log was deleted or restored from a backup while its stream was broken";
         return new DeletedException(text, Retry.NEVER);
     }
 
-    private QuorateException missed(long left) {
-        var text = (left - expected) + " entries of the log were removed before they were read";
+    private QuorateException missedError(long firstRemaining) {
+        var text = (firstRemaining - expected) + " entries of the log were removed before they were read";
         var error = new EntriesMissedException(text, Retry.SAFE);
-        error.index = left;
+        error.index = firstRemaining;
         return error;
     }
 }

@@ -14,7 +14,7 @@ final class Found<K, V> extends LinkedHashMap<K, V> {
     private final HashMap<String, byte[]> arrays = new HashMap<>();
 
     /** Returns the key object that this map uses for an equal byte array or integer. */
-    private Object own(Object key) {
+    private Object canonicalKey(Object key) {
         if (key instanceof byte[] bytes) return arrays.getOrDefault(new String(bytes, ISO_8859_1), bytes);
         boolean isNarrow = key instanceof Integer || key instanceof Short || key instanceof Byte;
         return isNarrow && !super.containsKey(key) ? (Object) ((Number) key).longValue() : key;
@@ -23,20 +23,20 @@ final class Found<K, V> extends LinkedHashMap<K, V> {
     @Override
     @SuppressWarnings("unchecked")
     public V put(K key, V value) {
-        if (containsKey(key)) return super.put((K) own(key), value);
+        if (containsKey(key)) return super.put((K) canonicalKey(key), value);
         if (key instanceof byte[] bytes) arrays.put(new String(bytes, ISO_8859_1), bytes);
         return super.put(key, value);
     }
 
     @Override
-    public V get(Object key) { return super.get(own(key)); }
+    public V get(Object key) { return super.get(canonicalKey(key)); }
 
     @Override
-    public V getOrDefault(Object key, V fallback) { return super.getOrDefault(own(key), fallback); }
+    public V getOrDefault(Object key, V fallback) { return super.getOrDefault(canonicalKey(key), fallback); }
 
     @Override
-    public boolean containsKey(Object key) { return super.containsKey(own(key)); }
+    public boolean containsKey(Object key) { return super.containsKey(canonicalKey(key)); }
 
     @Override
-    public V remove(Object key) { return super.remove(own(key)); }
+    public V remove(Object key) { return super.remove(canonicalKey(key)); }
 }

@@ -42,8 +42,8 @@ public abstract class Held implements AutoCloseable {
         target = new Request.Target(session.link, bytes, Map.of(), this);
         synchronized (lock) {
             session.grants.put(number, this);
-            session.claims.decoded(number);
-            lastsUntil(until);
+            session.claims.onDecoded(number);
+            setExpiry(until);
         }
     }
 
@@ -115,20 +115,20 @@ public abstract class Held implements AutoCloseable {
         timer.cancel(false);
     }
 
-    private void lastsUntil(long time) {
+    private void setExpiry(long time) {
         until = time;
         if (timer != null) timer.cancel(false);
         timer = session.link.loop.schedule(() -> isLost(), time - Clock.now() + 1, TimeUnit.MICROSECONDS);
         isLost();
     }
 
-    void promised(long pingedAt, long time) {
+    void onPromise(long pingedAt, long time) {
         synchronized (lock) {
             if (isLost() || isEnded || Clock.now() >= until) return;
             // During a transaction the service promises nothing, but its earlier promise stands.
             if (time == 0 && (suspensions > 0 || pingedAt <= resumedAt)) return;
             if (limits == 0 && pingedAt > limitedAt) cap = Long.MAX_VALUE;
-            lastsUntil(Math.min(time, cap));
+            setExpiry(Math.min(time, cap));
         }
     }
 
@@ -162,11 +162,11 @@ public abstract class Held implements AutoCloseable {
         synchronized (lock) {
             limits++;
             cap = Math.min(cap, Clock.now() + Clock.micros(limit) / 100 * 98); // Clocks drift.
-            lastsUntil(Math.min(until, cap));
+            setExpiry(Math.min(until, cap));
         }
     }
 
-    void limited() {
+    void onLimitDone() {
         synchronized (lock) {
             limits--;
             limitedAt = Clock.now() - 1;

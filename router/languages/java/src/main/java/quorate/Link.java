@@ -40,7 +40,7 @@ final class Link {
     final ScheduledExecutorService loop;
     final Order order;
     final List<Consumer<Quorate.State>> listeners = new CopyOnWriteArrayList<>();
-    final Returns returns = new Returns();
+    final ReturnCounter returns = new ReturnCounter();
     final Values values;
     final Duration timeout;
     final Fields greeting;
@@ -48,12 +48,12 @@ final class Link {
     final Addresses addresses;
     final Alarm alarm;
     /** The feeds that wait for a session, or for a new connection of the session. */
-    final Set<Feed> unbegun = new LinkedHashSet<>();
-    private final Set<Call> waiting = new LinkedHashSet<>(), onGrants = new LinkedHashSet<>();
+    final Set<Feed> waitingFeeds = new LinkedHashSet<>();
+    private final Set<Call> waiting = new LinkedHashSet<>(), grantCalls = new LinkedHashSet<>();
     private final List<String> reasons = new ArrayList<>();
     /** Completes when the first session is open, or fails with the reason why there is none. */
     private final CompletableFuture<Void> connected = new CompletableFuture<>();
-    private CompletableFuture<Void> told = CompletableFuture.completedFuture(null);
+    private CompletableFuture<Void> lastNotification = CompletableFuture.completedFuture(null);
     private final Future<?> recovery;
     private Future<?> opening = CompletableFuture.completedFuture(null);
     private Future<?> expiry = CompletableFuture.completedFuture(null);
@@ -69,7 +69,7 @@ final class Link {
     /** Why there is no session; null if there is one. */
     private volatile String outage;
     /** Why the service reaches no node, or streams do not reach the service; otherwise empty. */
-    volatile String unreached = "";
+    volatile String unreachableReason = "";
     volatile Quorate.State state = Quorate.State.SUSPENDED;
 
     Link(Quorate.Builder settings) {
@@ -100,13 +100,13 @@ final class Link {
     }
 
     QuorateException timedOut() {
-        String lost = outage, why = lost == null ? unreached : "there is no session: " + lost;
+        String lost = outage, why = lost == null ? unreachableReason : "there is no session: " + lost;
         return why.isEmpty() ? QuorateException.timedOut()
             : new TimedOutException("the call timed out, and " + why, Retry.SAFE);
     }
 
     /** Runs the action on the loop after that time, unless the future completes first. */
-    void unless(CompletableFuture<?> future, Duration time, Runnable action) {
+    void runUnlessDone(CompletableFuture<?> future, Duration time, Runnable action) {
         var timer = loop.schedule(action, Clock.micros(time), TimeUnit.MICROSECONDS);
         future.whenComplete((result, error) -> timer.cancel(false));
     }
@@ -128,21 +128,22 @@ final class Link {
         }, loop).exceptionallyAsync(wrapped -> {
             if (attachment != null) return null; // A later attempt has succeeded.
             var error = wrapped.getCause();
-            if (error instanceof QuorateException own) failed(own);
-            else if (error instanceof Exception) failed(QuorateException.invalid(error.toString()));
-            else failed(new UnavailableException(error.toString(), Retry.SAFE)); // Such as a lack of threads.
+            if (error instanceof QuorateException failure) onFailure(failure);
+            else if (error instanceof Exception) onFailure(QuorateException.invalid(error.toString()));
+            // An Error, such as a lack of threads, may be temporary.
+            else onFailure(new UnavailableException(error.toString(), Retry.SAFE));
             return null;
         }, loop);
     }
 
     private void attach(Endpoints.Connection connection) {
         if (!session.isMoving) session = new Session(this);
-        var own = attachment = new Attachment(session, connection, patience());
-        attachments.add(own);
-        own.disconnected.thenRun(() -> attachments.remove(own));
+        var created = attachment = new Attachment(session, connection, openTimeout());
+        attachments.add(created);
+        created.disconnected.thenRun(() -> attachments.remove(created));
     }
 
-    private Duration patience() {
+    private Duration openTimeout() {
         if (!hasConnected() && addresses.count() == 1) return ONLY_OPENING_TIME;
         if (!session.isMoving) return OPENING_TIME;
         long first = Math.max(TAKEOVER_MICROS, Clock.micros(timeout) / 10);
@@ -152,7 +153,9 @@ final class Link {
 
     /** Resumes work that an OutOfMemoryError has interrupted on the loop. Runs periodically. */
     private void recover() {
-        if (attachment != null && attachment.isOver) failed(new UnavailableException("no heap", Retry.SAFE));
+        if (attachment != null && attachment.isOver) {
+            onFailure(new UnavailableException("no heap", Retry.SAFE));
+        }
         expire();
         if (hasConnected()) open();
         willFlush = false;
@@ -161,17 +164,17 @@ final class Link {
 
     boolean hasConnected() { return connected.isDone(); }
 
-    void opened() {
+    void onOpened() {
         session.isMoving = false;
         expiry.cancel(false);
         outage = null;
         connected.complete(null);
-        drain(unbegun, this::submit);
+        drain(waitingFeeds, this::submit);
         flushSoon();
     }
 
     /** Handles the end of the attachment, or a failed attempt to make one, and schedules the next attempt. */
-    void failed(QuorateException why) {
+    void onFailure(QuorateException why) {
         if (state == Quorate.State.CLOSED) return;
         var previous = attachment;
         attachment = null;
@@ -187,7 +190,7 @@ final class Link {
                 return;
             }
             lose(why.getMessage());
-        } else if (!attemptFailed(why)) {
+        } else if (!onAttemptFailed(why)) {
             return;
         }
         double millis = (25 << Math.min(5, addresses.failedRounds())) * (0.5 + Math.random());
@@ -195,11 +198,11 @@ final class Link {
     }
 
     /** Handles a failed connection attempt. Returns whether to try again. */
-    private boolean attemptFailed(QuorateException why) {
+    private boolean onAttemptFailed(QuorateException why) {
         boolean isRefused =
             why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
-        endpoints.failed();
-        boolean hasEachFailed = addresses.failed();
+        endpoints.onFailedAttempt();
+        boolean hasEachFailed = addresses.recordFailure();
         if (!connected.isDone()) {
             reasons.add(why.getMessage());
             if (isRefused || hasEachFailed) {
@@ -209,7 +212,7 @@ final class Link {
             }
         } else if (isRefused && Clock.now() - lostAt > RENEW_MICROS) {
             drain(waiting, call -> call.finish(why.copy()));
-            drain(unbegun, feed -> feed.end(why.copy()));
+            drain(waitingFeeds, feed -> feed.end(why.copy()));
         }
         if (hasEachFailed) {
             var probes = waiting.stream().filter(call -> call.request.path.equals(Quorate.REACH)).toList();
@@ -242,7 +245,7 @@ final class Link {
         session.end();
         threads.chores.execute(() -> LOG.log(System.Logger.Level.WARNING, "session lost: " + why));
         enter(Quorate.State.LOST);
-        drain(onGrants, Call::orphaned);
+        drain(grantCalls, Call::onSessionLost);
     }
 
     /**
@@ -263,10 +266,11 @@ final class Link {
         state = next;
         var alarms = threads.alarms;
         for (var listener : listeners) {
-            told = told.thenRunAsync(() -> listener.accept(next), alarms).exceptionallyAsync(error -> {
-                LOG.log(System.Logger.Level.ERROR, "a listener of the session's state failed", error);
-                return null;
-            }, alarms);
+            lastNotification = lastNotification.thenRunAsync(() -> listener.accept(next), alarms)
+                .exceptionallyAsync(error -> {
+                    LOG.log(System.Logger.Level.ERROR, "a listener of the session's state failed", error);
+                    return null;
+                }, alarms);
         }
     }
 
@@ -274,13 +278,13 @@ final class Link {
         if (feed.isOver) return;
         if (state == Quorate.State.CLOSED) feed.end(closed());
         else if (attachment != null && attachment.isUsable()) attachment.carriers.open(feed);
-        else unbegun.add(feed);
+        else waitingFeeds.add(feed);
     }
 
-    Set<Call> queueOf(Call call) { return call.request.session == null ? waiting : onGrants; }
+    Set<Call> queueOf(Call call) { return call.request.session == null ? waiting : grantCalls; }
 
     void submit(Call call) {
-        if (call.request.session != null && call.request.session.isOver) call.orphaned();
+        if (call.request.session != null && call.request.session.isOver) call.onSessionLost();
         else if (state == Quorate.State.CLOSED) call.finish(closed());
         else queueOf(call).add(call);
         flushSoon();
@@ -292,10 +296,10 @@ final class Link {
      */
     void putFirst(List<Call> calls) {
         if (calls.isEmpty()) return;
-        var all = new ArrayList<>(calls);
-        drain(waiting, all::add);
-        drain(onGrants, all::add);
-        all.forEach(call -> queueOf(call).add(call));
+        var ordered = new ArrayList<>(calls);
+        drain(waiting, ordered::add);
+        drain(grantCalls, ordered::add);
+        ordered.forEach(call -> queueOf(call).add(call));
     }
 
     /**
@@ -303,7 +307,7 @@ final class Link {
      * their turn between two messages.
      */
     void flushSoon() {
-        if (willFlush || waiting.isEmpty() && onGrants.isEmpty()) return;
+        if (willFlush || waiting.isEmpty() && grantCalls.isEmpty()) return;
         willFlush = true;
         loop.execute(() -> {
             willFlush = false;
@@ -311,15 +315,15 @@ final class Link {
             if (current == null) return;
             // A call on a grant overtakes earlier calls only while back-pressure holds those back.
             boolean hasSent = current.send(waiting);
-            if (waiting.isEmpty() || !hasSent) hasSent |= current.send(onGrants);
+            if (waiting.isEmpty() || !hasSent) hasSent |= current.send(grantCalls);
             if (hasSent) flushSoon();
         });
     }
 
     static <T> void drain(Set<T> queue, Consumer<T> action) {
-        var all = List.copyOf(queue);
+        var items = List.copyOf(queue);
         queue.clear();
-        all.forEach(action);
+        items.forEach(action);
     }
 
     static QuorateException closed() {
@@ -334,9 +338,9 @@ final class Link {
             if (chosen != null) chosen.channel().shutdownNow();
             List.copyOf(attachments).forEach(Attachment::close);
             session.end();
-            drain(onGrants, Call::orphaned);
+            drain(grantCalls, Call::onSessionLost);
             drain(waiting, call -> call.finish(closed()));
-            drain(unbegun, feed -> feed.end(closed()));
+            drain(waitingFeeds, feed -> feed.end(closed()));
             return attachment == null ? CompletableFuture.completedFuture(null) : attachment.disconnected;
         }, loop).join().join();
         endpoints.close();

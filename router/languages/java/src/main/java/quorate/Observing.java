@@ -25,5 +25,5 @@ final class Observing<T> extends Cursor<T> {
     }
 
     @Override
-    void delivered(Fields response) { last = response.one(Wire.RESULT, Codec.BYTES); }
+    void onDelivered(Fields response) { last = response.one(Wire.RESULT, Codec.BYTES); }
 }

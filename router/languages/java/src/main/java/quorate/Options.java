@@ -37,9 +37,9 @@ final class Options {
     static Option[] until(long deadline, Option... options) {
         long left = deadline - Clock.now();
         if (left <= 0) throw QuorateException.timedOut();
-        var all = Arrays.copyOf(options, options.length + 1);
-        all[options.length] = Option.timeout(Duration.of(left, ChronoUnit.MICROS));
-        return all;
+        var extended = Arrays.copyOf(options, options.length + 1);
+        extended[options.length] = Option.timeout(Duration.of(left, ChronoUnit.MICROS));
+        return extended;
     }
 
     <T> T allTaken(T result) {

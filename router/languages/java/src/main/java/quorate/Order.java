@@ -16,7 +16,9 @@ import java.util.concurrent.Executor;
  * with few threads for many requests would make only one call in each round trip.
  */
 final class Order {
-    /** What a call may overlap with. WAIT and READ_AND_WAIT begin like WRITE and READ, but hold up nothing. */
+    /**
+     * What a call may overlap with. WAIT and READ_AND_WAIT begin like WRITE and READ, but hold up nothing.
+     */
     enum Turn { READ, WRITE, WAIT, READ_AND_WAIT, ALONE }
 
     /** A call, or the beginning of a listing. */
@@ -45,7 +47,7 @@ final class Order {
     private static final Object ALL = new Object();
 
     private static final class Lane {
-        final Set<Entrant> held = new LinkedHashSet<>();
+        final Set<Entrant> waiting = new LinkedHashSet<>();
         final Map<Kind, Integer> running = new HashMap<>();
         boolean isAlone;
 
@@ -58,7 +60,7 @@ final class Order {
             }
         }
 
-        boolean holdsUp(Request request) {
+        boolean blocks(Request request) {
             if (isAlone || request.turn == Turn.ALONE) return !running.isEmpty();
             var other = request.turn == Turn.READ || request.turn == Turn.READ_AND_WAIT ? Turn.WRITE : Turn.READ;
             return running.containsKey(new Kind(request.name, other, request.key == null ? ALL : request.key))
@@ -78,7 +80,7 @@ final class Order {
             return;
         }
         var keys = keysOf(call);
-        for (var key : keys) lanes.computeIfAbsent(key, any -> new Lane()).held.add(call);
+        for (var key : keys) lanes.computeIfAbsent(key, any -> new Lane()).waiting.add(call);
         advance(keys[0]);
     }
 
@@ -91,10 +93,10 @@ final class Order {
     private void leave(Entrant call, Key key) {
         var lane = lanes.get(key);
         if (lane == null) return;
-        if (!lane.held.remove(call)) lane.count(call.request(), -1);
+        if (!lane.waiting.remove(call)) lane.count(call.request(), -1);
         // Advance in a later task: on a closed client each call ends as it begins, and the stack would
         // overflow.
-        if (!lane.held.isEmpty()) loop.execute(() -> advance(key));
+        if (!lane.waiting.isEmpty()) loop.execute(() -> advance(key));
         else if (lane.running.isEmpty()) lanes.remove(key);
     }
 
@@ -103,13 +105,13 @@ final class Order {
      * waits here.
      */
     private static boolean takesTurns(Entrant call) {
-        return !call.request().places.isEmpty() && !(call instanceof Call own && own.outlives);
+        return !call.request().places.isEmpty() && !(call instanceof Call single && single.outlives);
     }
 
     private static Key[] keysOf(Entrant call) {
         var places = call.request().places;
         var keys = new Key[places.size()];
-        Arrays.setAll(keys, at -> new Key(call.thread(), places.get(at)));
+        Arrays.setAll(keys, i -> new Key(call.thread(), places.get(i)));
         return keys;
     }
 
@@ -118,18 +120,18 @@ final class Order {
      * beginning lets no other lane advance.
      */
     private void advance(Key key) {
-        for (Lane lane; (lane = lanes.get(key)) != null && !lane.held.isEmpty(); ) {
-            var call = lane.held.iterator().next();
+        for (Lane lane; (lane = lanes.get(key)) != null && !lane.waiting.isEmpty(); ) {
+            var call = lane.waiting.iterator().next();
             var keys = keysOf(call);
-            for (var one : keys) {
-                var own = lanes.get(one);
-                if (own.held.iterator().next() != call || own.holdsUp(call.request())) return;
+            for (var laneKey : keys) {
+                var callLane = lanes.get(laneKey);
+                if (callLane.waiting.iterator().next() != call || callLane.blocks(call.request())) return;
             }
-            for (var one : keys) {
-                var own = lanes.get(one);
-                own.held.remove(call);
-                own.count(call.request(), 1);
-                if (own.held.isEmpty() && own.running.isEmpty()) lanes.remove(one);
+            for (var laneKey : keys) {
+                var callLane = lanes.get(laneKey);
+                callLane.waiting.remove(call);
+                callLane.count(call.request(), 1);
+                if (callLane.waiting.isEmpty() && callLane.running.isEmpty()) lanes.remove(laneKey);
             }
             call.begin();
         }

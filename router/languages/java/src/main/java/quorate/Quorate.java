@@ -104,35 +104,35 @@ public final class Quorate extends Primitives implements AutoCloseable {
     }
 
     private Step<Results> transaction(List<Step<?>> steps, Option... options) {
-        var all = new Request(target, TRANSACT, Request.Mode.TAKE, options);
-        Wire.putTransactOptions(all);
-        all.steps = steps.stream().map(step -> step.request).toList();
-        all.places = steps.stream().flatMap(step -> step.request.places.stream()).distinct().toList();
-        for (int at = 0; at < steps.size(); at++) {
-            var step = steps.get(at);
-            var one = step.request;
-            if (one.link != link) throw QuorateException.invalid("a step belongs to another client");
-            if (one.timeout != null) {
+        var txn = new Request(target, TRANSACT, Request.Mode.TAKE, options);
+        Wire.putTransactOptions(txn);
+        txn.steps = steps.stream().map(step -> step.request).toList();
+        txn.places = steps.stream().flatMap(step -> step.request.places.stream()).distinct().toList();
+        for (int index = 0; index < steps.size(); index++) {
+            var step = steps.get(index);
+            var request = step.request;
+            if (request.link != link) throw QuorateException.invalid("a step belongs to another client");
+            if (request.timeout != null) {
                 throw QuorateException.invalid("pass the timeout to transact, not to a step");
             }
             if (step.parts.size() > 1) {
                 throw new TooLargeException("a step has too many members", Retry.NEVER);
             }
-            if (one.session != null && one.session.isOver) {
+            if (request.session != null && request.session.isOver) {
                 var error = new NotAppliedException("a step's grant is lost; none took effect", Retry.NEVER);
-                error.index = at;
+                error.index = index;
                 throw error;
             }
-            if (one.session != null) all.session = one.session;
-            for (var sought : one.comparisons) { // Skip searches that need a listing, which may be long.
-                if (!sought.reader().lists()) all.comparisons.add(sought.inStep(at));
+            if (request.session != null) txn.session = request.session;
+            for (var sought : request.comparisons) { // Skip searches that need a listing, which may be long.
+                if (!sought.reader().lists()) txn.comparisons.add(sought.inStep(index));
             }
-            all.require(one.needs);
-            all.ended.addAll(one.ended);
-            all.limited.putAll(one.limited);
-            all.fields.put(Wire.STEPS, Codec.FIELDS, Batch.call(one.path, step.parts.get(0).bytes()));
+            txn.require(request.needs);
+            txn.ended.addAll(request.ended);
+            txn.limited.putAll(request.limited);
+            txn.fields.put(Wire.STEPS, Codec.FIELDS, Batch.call(request.path, step.parts.get(0).bytes()));
         }
-        return all.step(in -> new Results(steps, in.list(Wire.RESULT, Codec.FIELDS)));
+        return txn.step(in -> new Results(steps, in.list(Wire.RESULT, Codec.FIELDS)));
     }
 
     /**
@@ -227,8 +227,8 @@ public final class Quorate extends Primitives implements AutoCloseable {
         public Builder earlierForms(boolean earlier) { return with(() -> earlierForms = earlier); }
 
         /**
-         * Opens the session. Throws {@link UnavailableException} if no proxy or node answers. A single address
-         * has 20 seconds to answer; each of several has 5.
+         * Opens the session. Throws {@link UnavailableException} if no proxy or node answers. A single
+         * address has 20 seconds to answer; each of several has 5.
          */
         public Quorate connect() { return new Quorate(new Link(this)); }
     }

@@ -62,7 +62,7 @@ public class QuorateException extends RuntimeException {
      * Whether an interrupt of this thread has caused the error. An interrupt that a future reports happened
      * on another thread, and does not count.
      */
-    static boolean isByInterrupt(Throwable error) {
+    static boolean isCausedByInterrupt(Throwable error) {
         var seen = new HashSet<Throwable>();
         for (; error != null && seen.add(error); error = error.getCause()) {
             if (error instanceof ExecutionException || error instanceof CompletionException) return false;

@@ -24,7 +24,7 @@ final class Request {
     record Requirement(int apiVersion, String option, String path) {
         static final Requirement NONE = new Requirement(0, "", "");
 
-        QuorateException unmet() {
+        QuorateException unmetError() {
             return new UpgradeNeededException("the proxy or node is older than this client, and does not know"
                 + " the option " + option + " of " + path + ": upgrade it, or leave the option out",
                 Retry.SAFE);
@@ -142,8 +142,8 @@ final class Request {
         return this;
     }
 
-    Request turn(Order.Turn own) {
-        turn = own;
+    Request turn(Order.Turn newTurn) {
+        turn = newTurn;
         return this;
     }
 
@@ -154,13 +154,13 @@ final class Request {
     Request compares(Codec<?> codec, int list, int key, int value, Comparison.Reader reader) {
         if (list == 0 && Comparison.hasOneForm(sought)) return this;
         var messages = list == 0 ? List.of(fields) : fields.list(list, Codec.FIELDS);
-        for (int at = 0; at < messages.size(); at++) {
-            byte[] expected = messages.get(at).optional(value, Codec.BYTES);
+        for (int i = 0; i < messages.size(); i++) {
+            byte[] expected = messages.get(i).optional(value, Codec.BYTES);
             if (expected == null) continue;
             var field = new Comparison.Place(value, 0);
-            var path = list == 0 ? List.of(field) : List.of(new Comparison.Place(list, at), field);
-            byte[] of = messages.get(at).optional(key, Codec.BYTES);
-            comparisons.add(new Comparison(target, reader, of, codec, expected, path, list != 0));
+            var path = list == 0 ? List.of(field) : List.of(new Comparison.Place(list, i), field);
+            byte[] keyBytes = messages.get(i).optional(key, Codec.BYTES);
+            comparisons.add(new Comparison(target, reader, keyBytes, codec, expected, path, list != 0));
             if (mode != Mode.READ) turn = Order.Turn.ALONE;
         }
         return this;
@@ -209,8 +209,9 @@ final class Request {
 
     /** Encodes the request for a gRPC call of its own, outside the batch stream. */
     byte[] bytes(String sessionId) {
-        var own = Fields.parse(target.bytes, null).put(Wire.HELD_TARGET_SESSION, Codec.STR, sessionId);
-        return new Fields().put(Wire.TARGET, Codec.FIELDS, own).addAll(fields).bytes();
+        var withSession =
+            Fields.parse(target.bytes, null).put(Wire.HELD_TARGET_SESSION, Codec.STR, sessionId);
+        return new Fields().put(Wire.TARGET, Codec.FIELDS, withSession).addAll(fields).bytes();
     }
 
     Request checked() { return options.allTaken(this); }

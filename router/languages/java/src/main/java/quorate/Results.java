@@ -10,12 +10,12 @@ public final class Results {
     private final Map<Step<?>, Supplier<Object>> results = new HashMap<>();
 
     Results(List<? extends Step<?>> steps, List<Fields> answers) {
-        for (int at = 0; at < steps.size(); at++) {
-            var step = steps.get(at);
+        for (int i = 0; i < steps.size(); i++) {
+            var step = steps.get(i);
             try {
-                var error = answers.get(at).optional(Wire.RESULT_ERROR, Codec.ERROR);
+                var error = answers.get(i).optional(Wire.RESULT_ERROR, Codec.ERROR);
                 if (error != null) throw error;
-                Object result = answers.get(at).one(Wire.RESULT_RESPONSE, Codec.FIELDS).decode(step.read);
+                Object result = answers.get(i).one(Wire.RESULT_RESPONSE, Codec.FIELDS).decode(step.read);
                 results.put(step, () -> result);
             } catch (QuorateException error) {
                 results.put(step, () -> { throw error; });

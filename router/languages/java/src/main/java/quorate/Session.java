@@ -54,7 +54,7 @@ final class Session {
     List<Fields> greeting() {
         // A failed attempt may still reach its node, so each has a generation of its own.
         if (isMoving) generation++;
-        var messages = isMoving ? claims.messages() : List.of(new Fields());
+        var messages = isMoving ? claims.buildMessages() : List.of(new Fields());
         var first = messages.get(0).addAll(link.greeting);
         if (secret != null) {
             first.put(Wire.OPEN_REQUEST_SECRET, Codec.BYTES, secret)
@@ -67,7 +67,7 @@ final class Session {
     void interrupt(Iterable<Call> calls, QuorateException why) {
         if (interrupted.isEmpty()) cause = why;
         for (var call : calls) {
-            call.cutOff();
+            call.onBatchEnded();
             interrupted.add(call);
         }
     }
@@ -76,11 +76,11 @@ final class Session {
     void settle(boolean hasMoved) {
         var calls = List.copyOf(interrupted);
         interrupted.clear();
-        var again = new ArrayList<Call>();
+        var toResend = new ArrayList<Call>();
         for (var call : calls) {
-            if (call.settle(hasMoved, cause)) again.add(call);
+            if (call.settle(hasMoved, cause)) toResend.add(call);
         }
-        link.putFirst(again);
+        link.putFirst(toResend);
     }
 
     void end() {

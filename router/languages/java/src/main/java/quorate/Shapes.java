@@ -46,13 +46,13 @@ import java.util.stream.Stream;
 final class Shapes {
     static final JavaType ANY = TypeFactory.unknownType();
     /** Annotations with which the program decides whether a field is stored. */
-    private static final List<Class<? extends Annotation>> DECIDED = List.of(JsonIgnore.class,
+    private static final List<Class<? extends Annotation>> DECIDING_ANNOTATIONS = List.of(JsonIgnore.class,
         JsonProperty.class, JsonBackReference.class, JacksonInject.class);
     /** Annotations with which the program decides which parts of a field's value are stored. */
-    private static final List<Class<? extends Annotation>> SHAPED = List.of(JsonSerialize.class,
+    private static final List<Class<? extends Annotation>> SHAPING_ANNOTATIONS = List.of(JsonSerialize.class,
         JsonIncludeProperties.class, JsonIdentityReference.class, JsonFilter.class);
     /** Properties of Hibernate's proxies. Programs ignore them everywhere, and they hold no data. */
-    private static final Set<String> OF_PROXIES = Set.of("hibernateLazyInitializer", "handler");
+    private static final Set<String> PROXY_PROPERTIES = Set.of("hibernateLazyInitializer", "handler");
     private final ObjectMapper mapper;
     private final Map<JavaType, Shape> shapes = new ConcurrentHashMap<>();
     private final Map<Class<?>, Shape> plainShapes = new ConcurrentHashMap<>();
@@ -72,7 +72,7 @@ final class Shapes {
 
     Shapes(ObjectMapper mapper) { this.mapper = mapper; }
 
-    static boolean isOfJava(Class<?> type) {
+    static boolean isJdkType(Class<?> type) {
         return type.isPrimitive() || type.getName().startsWith("java.");
     }
 
@@ -91,7 +91,7 @@ final class Shapes {
     }
 
     static List<Field> allFields(Class<?> type) {
-        return Stream.<Class<?>>iterate(type, it -> it != null && !isOfJava(it), Class::getSuperclass)
+        return Stream.<Class<?>>iterate(type, it -> it != null && !isJdkType(it), Class::getSuperclass)
             .flatMap(it -> Stream.of(it.getDeclaredFields()))
             .filter(it -> !Modifier.isStatic(it.getModifiers()) && !it.isSynthetic() && it.trySetAccessible())
             .toList();
@@ -107,10 +107,11 @@ final class Shapes {
     }
 
     private Shape analyse(JavaType type) throws JsonMappingException {
-        var all = mapper.getSerializerProviderInstance();
-        Object writer = all.findValueSerializer(type);
+        var provider = mapper.getSerializerProviderInstance();
+        Object writer = provider.findValueSerializer(type);
         boolean isBean = writer instanceof BeanSerializerBase || writer instanceof UnknownSerializer;
-        boolean isContainer = Sorting.writesMembers(writer) || writer instanceof ReferenceTypeSerializer;
+        boolean isContainer =
+            SortingSerializer.writesMembers(writer) || writer instanceof ReferenceTypeSerializer;
         var raw = type.getRawClass();
         boolean hasFields = isBean || isContainer || writer instanceof JsonValueSerializer;
         var fields = hasFields ? fields(raw) : List.<Field>of();
@@ -118,17 +119,17 @@ final class Shapes {
         if (isBean && fields.isEmpty() && hasEquals(raw)) fields = allFields(raw);
         var getters = new ArrayList<Getter>();
         var written = new HashMap<String, AnnotatedMember>();
-        var decided = hasFields && !isContainer ? decided(type) : Set.<String>of();
+        var decided = hasFields && !isContainer ? findDecidedStems(type) : Set.<String>of();
         boolean hasObjectId = writer instanceof BeanSerializerBase bean && bean.usesObjectId();
         if (writer instanceof BeanSerializerBase bean) {
             var names = new HashSet<String>();
             bean.properties().forEachRemaining(it -> names.add(it.getName()));
             var description = mapper.getSerializationConfig().introspect(type);
-            var rest = description.findAnyGetter();
-            if (rest != null) {
-                rest.fixAccess(true);
-                written.put("", rest);
-                getters.add(new Getter(rest.getName(), rest, rest.getType()));
+            var anyGetter = description.findAnyGetter();
+            if (anyGetter != null) {
+                anyGetter.fixAccess(true);
+                written.put("", anyGetter);
+                getters.add(new Getter(anyGetter.getName(), anyGetter, anyGetter.getType()));
             }
             for (var property : description.findProperties()) {
                 var member = property.getAccessor();
@@ -163,15 +164,16 @@ final class Shapes {
     /** Whether an annotation may leave out parts of the getter's result. */
     private static boolean hidesParts(AnnotatedMember getter) {
         var ignored = getter.getAnnotation(JsonIgnoreProperties.class);
-        return SHAPED.stream().anyMatch(getter::hasAnnotation)
-            || ignored != null && !OF_PROXIES.containsAll(List.of(ignored.value()));
+        return SHAPING_ANNOTATIONS.stream().anyMatch(getter::hasAnnotation)
+            || ignored != null && !PROXY_PROPERTIES.containsAll(List.of(ignored.value()));
     }
 
     /** Whether an annotation may choose the class of the result, or of its members. */
     private static boolean namesClass(AnnotatedMember getter) {
-        var how = getter.getAnnotation(JsonDeserialize.class);
-        return how != null && !(getter.getType().isContainerType() && how.as() != Void.class
-            && how.contentAs() == Void.class && how.contentUsing() == JsonDeserializer.None.class);
+        var annotation = getter.getAnnotation(JsonDeserialize.class);
+        return annotation != null && !(getter.getType().isContainerType() && annotation.as() != Void.class
+            && annotation.contentAs() == Void.class
+            && annotation.contentUsing() == JsonDeserializer.None.class);
     }
 
     /** Whether an annotation says how to store what the getter returns. */
@@ -205,7 +207,7 @@ final class Shapes {
     }
 
     /** The stems of the fields that annotations store or leave out, also through a mix-in or an accessor. */
-    private Set<String> decided(JavaType type) {
+    private Set<String> findDecidedStems(JavaType type) {
         var config = mapper.getSerializationConfig();
         var info = config.introspectClassAnnotations(type).getClassInfo();
         var members = new ArrayList<AnnotatedMember>();
@@ -216,7 +218,9 @@ final class Shapes {
             // A setter's @JsonProperty stores nothing.
             var named = member.getAnnotation(JsonProperty.class);
             if (named != null && named.access() == JsonProperty.Access.AUTO) continue;
-            if (DECIDED.stream().anyMatch(member::hasAnnotation)) stems.add(stem(member.getName()));
+            if (DECIDING_ANNOTATIONS.stream().anyMatch(member::hasAnnotation)) {
+                stems.add(stem(member.getName()));
+            }
         }
         var ignored = config.getDefaultPropertyIgnorals(type.getRawClass(), info);
         if (ignored != null) ignored.getIgnored().forEach(it -> stems.add(stem(it)));

@@ -46,7 +46,7 @@ public final class Step<T> {
 
     CompletableFuture<T> start() {
         var call = new Call(this).start();
-        return new Pending<>(call, () -> result(call));
+        return new CallFuture<>(call, () -> result(call));
     }
 
     private T result(Call call) {

@@ -46,7 +46,7 @@ final class Streams {
 
     /** Begins a gRPC call. The callbacks run on the loop. */
     static ClientCall<byte[], byte[]> start(Endpoints.Connection carrier, String path, int window,
-        Runnable ready, Consumer<Fields> each, BiConsumer<Status, Metadata> end) {
+        Runnable ready, Consumer<Fields> onMessage, BiConsumer<Status, Metadata> end) {
         var method = MethodDescriptor.newBuilder(BYTES, BYTES).setFullMethodName(path.substring(1))
             .setType(MethodDescriptor.MethodType.BIDI_STREAMING).build();
         // A call takes its deadline from the thread's context, which tracing agents pass on to other threads.
@@ -66,7 +66,7 @@ final class Streams {
             @Override
             public void onMessage(byte[] data) {
                 if (window == UNLIMITED && ++received % 1024 == 0) call.request(1024);
-                each.accept(Fields.parse(data, null));
+                onMessage.accept(Fields.parse(data, null));
             }
 
             @Override

@@ -20,14 +20,14 @@ final class Threads {
     /** The threads that open connections, and decode values that the client needs itself. */
     final Workers chores = new Workers("quorate-chore", CHORES_MAX);
     /** The program's executor; null if it has given none. */
-    final Executor given;
+    final Executor userExecutor;
     private final Workers callbacks;
     private final Workers spares = new Workers("quorate-spare", SPARES_MAX);
 
-    Threads(Executor given) {
-        this.given = given;
+    Threads(Executor userExecutor) {
+        this.userExecutor = userExecutor;
         // The program's executor may block, or run a task at once. One thread feeds it, to keep the order.
-        callbacks = new Workers("quorate-callback", given == null ? CALLBACKS_MAX : 1);
+        callbacks = new Workers("quorate-callback", userExecutor == null ? CALLBACKS_MAX : 1);
         loop.setRemoveOnCancelPolicy(true);
         try {
             cleaner();
@@ -62,13 +62,13 @@ final class Threads {
                 IS_CALLBACK.remove();
             }
         };
-        if (given != null) callbacks.execute(() -> offer(marked));
+        if (userExecutor != null) callbacks.execute(() -> offer(marked));
         else (nested && callbacks.isFull() ? spares : callbacks).execute(marked);
     }
 
     private void offer(Runnable task) {
         try {
-            given.execute(task);
+            userExecutor.execute(task);
         } catch (RuntimeException | OutOfMemoryError refusal) { // The future must end anyway.
             Link.LOG.log(System.Logger.Level.DEBUG, "the executor has refused a callback", refusal);
             task.run();

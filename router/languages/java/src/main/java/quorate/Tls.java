@@ -41,16 +41,16 @@ final class Tls extends PKIXCertPathChecker {
      * A serial number with more bits than this is random. It identifies one certificate, even if its CA has
      * several keys.
      */
-    private static final int COUNTED_BITS = 40;
+    private static final int SEQUENTIAL_SERIAL_BITS = 40;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
-    private final List<X509CRL> lists = new ArrayList<>();
+    private final List<X509CRL> crls = new ArrayList<>();
     private final List<X509Certificate> cas = new ArrayList<>();
     /**
      * The certificate that was checked last. Java checks a chain from its CA down, with a clone of this
      * checker.
      */
-    private X509Certificate above;
+    private X509Certificate lastChecked;
 
     private Tls() throws GeneralSecurityException { reader = CertificateFactory.getInstance("X.509"); }
 
@@ -62,7 +62,8 @@ final class Tls extends PKIXCertPathChecker {
                 TlsChannelCredentials.newBuilder().trustManager(tls.trust(read(ca)).getTrustManagers());
             if (cert == null) return builder.build();
             file = cert + " with " + key;
-            return builder.keyManager(in(read(cert)), in(tls.pkcs8(read(cert), read(key)))).build();
+            return builder
+                .keyManager(streamOf(read(cert)), streamOf(tls.pkcs8(read(cert), read(key)))).build();
         } catch (IOException | GeneralSecurityException | IllegalArgumentException error) {
             throw QuorateException.invalid("cannot read " + file + ": " + error).because(error);
         }
@@ -76,7 +77,7 @@ final class Tls extends PKIXCertPathChecker {
         return mark.lookingAt() ? mark.replaceFirst("").replace("\0", "").getBytes(ISO_8859_1) : data;
     }
 
-    private static InputStream in(byte[] data) { return new ByteArrayInputStream(data); }
+    private static InputStream streamOf(byte[] data) { return new ByteArrayInputStream(data); }
 
     private static List<byte[]> blocks(byte[] pem, String label) {
         return Pattern.compile("-----BEGIN " + label + "-----([^-]*)").matcher(new String(pem, ISO_8859_1))
@@ -84,23 +85,23 @@ final class Tls extends PKIXCertPathChecker {
     }
 
     private List<X509Certificate> certificates(byte[] pemOrDer) throws GeneralSecurityException {
-        var found = new ArrayList<X509Certificate>();
+        var certificates = new ArrayList<X509Certificate>();
         var blocks = blocks(pemOrDer, "CERTIFICATE");
         // PEM text never contains this byte, and every CRL in DER does.
         if (!blocks.isEmpty() && new String(pemOrDer, ISO_8859_1).indexOf(OBJECT_ID) >= 0) {
             throw new GeneralSecurityException("it has a part in DER format, which must be in PEM format");
         }
-        for (byte[] one : blocks.isEmpty() ? List.of(pemOrDer) : blocks) {
-            found.add((X509Certificate) reader.generateCertificate(in(one)));
+        for (byte[] block : blocks.isEmpty() ? List.of(pemOrDer) : blocks) {
+            certificates.add((X509Certificate) reader.generateCertificate(streamOf(block)));
         }
-        return found;
+        return certificates;
     }
 
     private TrustManagerFactory trust(byte[] ca) throws GeneralSecurityException {
         var anchors = new HashSet<TrustAnchor>();
         cas.addAll(certificates(ca));
-        for (var one : cas) anchors.add(new TrustAnchor(one, null));
-        for (byte[] one : blocks(ca, "X509 CRL")) lists.add((X509CRL) reader.generateCRL(in(one)));
+        for (var anchor : cas) anchors.add(new TrustAnchor(anchor, null));
+        for (byte[] crl : blocks(ca, "X509 CRL")) crls.add((X509CRL) reader.generateCRL(streamOf(crl)));
         var rules = new PKIXBuilderParameters(anchors, null);
         rules.setRevocationEnabled(false); // Java's own check wants a fresh list from every CA.
         rules.addCertPathChecker(this);
@@ -116,9 +117,9 @@ final class Tls extends PKIXCertPathChecker {
     private byte[] pkcs8(byte[] cert, byte[] key) throws GeneralSecurityException {
         var bare = blocks(key, "(?:EC|RSA) PRIVATE KEY");
         if (bare.isEmpty()) return key;
-        byte[] open = certificates(cert).get(0).getPublicKey().getEncoded();
-        int start = open[1] < 0 ? 2 + (open[1] & 0x7f) : 2;
-        byte[] algorithm = Arrays.copyOfRange(open, start, start + 2 + open[start + 1]);
+        byte[] publicKey = certificates(cert).get(0).getPublicKey().getEncoded();
+        int start = publicKey[1] < 0 ? 2 + (publicKey[1] & 0x7f) : 2;
+        byte[] algorithm = Arrays.copyOfRange(publicKey, start, start + 2 + publicKey[start + 1]);
         byte[] whole = der(SEQUENCE, der(INTEGER, new byte[1]), algorithm, der(OCTETS, bare.get(0)));
         return "-----BEGIN %1$s-----\n%2$s\n-----END %1$s-----\n"
             .formatted("PRIVATE KEY", Base64.getEncoder().encodeToString(whole)).getBytes(ISO_8859_1);
@@ -136,38 +137,39 @@ final class Tls extends PKIXCertPathChecker {
     }
 
     @Override
-    public void check(Certificate shown, Collection<String> extensions) throws CertPathValidatorException {
-        var certificate = (X509Certificate) shown;
-        if (above == null) checkAbove(certificate, new ArrayList<>(cas));
-        checkLists(certificate);
-        above = certificate;
+    public void check(Certificate presented, Collection<String> extensions)
+        throws CertPathValidatorException {
+        var certificate = (X509Certificate) presented;
+        if (lastChecked == null) checkIssuers(certificate, new ArrayList<>(cas));
+        checkCrls(certificate);
+        lastChecked = certificate;
     }
 
     /**
      * Checks the issuers above a certificate for revocation. A chain may begin at any CA in the file, and
      * Java checks neither that CA nor those above it.
      */
-    private void checkAbove(X509Certificate lower, List<X509Certificate> left)
+    private void checkIssuers(X509Certificate lower, List<X509Certificate> unchecked)
             throws CertPathValidatorException {
-        for (var ca : List.copyOf(left)) {
-            if (hasIssued(ca, lower) && !hasIssued(ca, ca) && left.remove(ca)) {
-                checkLists(ca);
-                checkAbove(ca, left);
+        for (var ca : List.copyOf(unchecked)) {
+            if (hasIssued(ca, lower) && !hasIssued(ca, ca) && unchecked.remove(ca)) {
+                checkCrls(ca);
+                checkIssuers(ca, unchecked);
             }
         }
     }
 
-    private void checkLists(X509Certificate certificate) throws CertPathValidatorException {
-        for (var list : lists) {
+    private void checkCrls(X509Certificate certificate) throws CertPathValidatorException {
+        for (var list : crls) {
             if (!list.getIssuerX500Principal().equals(certificate.getIssuerX500Principal())) continue;
             // A revoked certificate may be missing from a list that someone else has made.
-            var signer = Stream.concat(cas.stream(), Stream.ofNullable(above))
+            var signer = Stream.concat(cas.stream(), Stream.ofNullable(lastChecked))
                 .filter(ca -> hasSigned(ca, list)).findFirst();
             if (signer.isEmpty()) {
                 throw new CertPathValidatorException(
                     "ca has a list of revoked certificates that its CA has not signed; copy it anew");
             }
-            boolean isRandom = certificate.getSerialNumber().bitLength() > COUNTED_BITS;
+            boolean isRandom = certificate.getSerialNumber().bitLength() > SEQUENTIAL_SERIAL_BITS;
             if (list.isRevoked(certificate) && (isRandom || hasIssued(signer.get(), certificate))) {
                 throw new CertPathValidatorException("the node's certificate was revoked");
             }
@@ -198,7 +200,7 @@ final class Tls extends PKIXCertPathChecker {
     }
 
     @Override
-    public void init(boolean forward) { above = null; }
+    public void init(boolean forward) { lastChecked = null; }
 
     @Override
     public boolean isForwardCheckingSupported() { return false; }

@@ -30,7 +30,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.function.UnaryOperator;
 
-/** Keeps dates in an Object or a JsonNode. {@link Strict} reads the numbers of an Object. */
+/** Keeps dates in an Object or a JsonNode. {@link StrictDeserializer} reads the numbers of an Object. */
 final class Untyped {
     private Untyped() {}
 
@@ -44,11 +44,12 @@ final class Untyped {
     }
 
     /** Replaces the leaves of a tree in place. */
-    private static JsonNode change(JsonNode node, UnaryOperator<JsonNode> leaf) {
+    private static JsonNode replaceLeaves(JsonNode node, UnaryOperator<JsonNode> leaf) {
         if (node instanceof ObjectNode object) {
-            object.fieldNames().forEachRemaining(name -> object.set(name, change(object.get(name), leaf)));
+            object.fieldNames().forEachRemaining(
+                name -> object.set(name, replaceLeaves(object.get(name), leaf)));
         } else if (node instanceof ArrayNode array) {
-            for (int at = 0; at < array.size(); at++) array.set(at, change(array.get(at), leaf));
+            for (int i = 0; i < array.size(); i++) array.set(i, replaceLeaves(array.get(i), leaf));
         }
         return leaf.apply(node);
     }
@@ -63,7 +64,7 @@ final class Untyped {
 
         @Override
         public Object deserialize(JsonParser in, DeserializationContext context) throws IOException {
-            if (Reading.isDate(in, context)) return OffsetDateTime.parse(in.getText());
+            if (ReadState.isDate(in, context)) return OffsetDateTime.parse(in.getText());
             return super.deserialize(in, context);
         }
 
@@ -77,11 +78,11 @@ final class Untyped {
     }
 
     private static final class TreeReader extends DelegatingDeserializer {
-        TreeReader(JsonDeserializer<?> usual) { super(usual); }
+        TreeReader(JsonDeserializer<?> delegate) { super(delegate); }
 
         @Override
-        protected JsonDeserializer<?> newDelegatingInstance(JsonDeserializer<?> usual) {
-            return new TreeReader(usual);
+        protected JsonDeserializer<?> newDelegatingInstance(JsonDeserializer<?> delegate) {
+            return new TreeReader(delegate);
         }
 
         @Override
@@ -96,22 +97,23 @@ final class Untyped {
                 @Override
                 public String getText() throws IOException {
                     String text = in.getText();
-                    if (Reading.isDate(in, context)) dates.add(text);
+                    if (ReadState.isDate(in, context)) dates.add(text);
                     return text;
                 }
             }, context);
-            return change(tree, it -> it.isFloat() ? DoubleNode.valueOf(it.doubleValue())
+            return replaceLeaves(tree, it -> it.isFloat() ? DoubleNode.valueOf(it.doubleValue())
                 : dates.contains(it.textValue()) ? new DateNode(it.textValue()) : it);
         }
     }
 
     private static final class TreeWriter extends SerializableSerializer {
         @Override
-        public void serialize(JsonSerializable tree, JsonGenerator out, SerializerProvider all)
+        public void serialize(JsonSerializable tree, JsonGenerator out, SerializerProvider provider)
             throws IOException {
-            change(((JsonNode) tree).deepCopy(), it -> it.isBigInteger() ? new POJONode(it.bigIntegerValue())
-                : it instanceof DateNode ? new POJONode(OffsetDateTime.parse(it.textValue())) : it)
-                .serialize(out, all);
+            replaceLeaves(((JsonNode) tree).deepCopy(),
+                it -> it.isBigInteger() ? new POJONode(it.bigIntegerValue())
+                    : it instanceof DateNode ? new POJONode(OffsetDateTime.parse(it.textValue())) : it)
+                .serialize(out, provider);
         }
     }
 }

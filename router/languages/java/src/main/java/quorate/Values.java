@@ -19,13 +19,13 @@ import java.util.stream.Collectors;
 
 /**
  * Converts keys and values to and from the CBOR that all languages share. Its helpers are Cbor, Forms,
- * Losses, Reading, Shapes, Sorting, Strict and Untyped. They use only what Jackson 2.13 has, since a
- * framework may choose the version.
+ * LossChecker, ReadState, Shapes, SortingSerializer, StrictDeserializer and Untyped. They use only what
+ * Jackson 2.13 has, since a framework may choose the version.
  */
 final class Values {
     static final int DEPTH_MAX = 16;
     private static final byte[] UNREADABLE_TAG = {(byte) 0xd8, 24};
-    private static final String ENDLESS = "cannot encode it: the value contains itself, or is nested deeper "
+    private static final String TOO_DEEP = "cannot encode it: the value contains itself, or is nested deeper "
         + "than " + DEPTH_MAX + " levels. Mark the field that leads back as transient or @JsonIgnore";
     final ObjectMapper mapper = CBORMapper.builder()
         .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
@@ -34,12 +34,12 @@ final class Values {
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
         .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
-    private final Losses losses = new Losses(mapper);
+    private final LossChecker losses = new LossChecker(mapper);
     /** See {@link Quorate.Builder#earlierForms}. */
-    private final boolean earlier;
+    private final boolean earlierForms;
 
-    Values(boolean earlier) {
-        this.earlier = earlier;
+    Values(boolean earlierForms) {
+        this.earlierForms = earlierForms;
         var module = new SimpleModule("quorate") {
             @Override
             public void setupModule(SetupContext context) {
@@ -50,8 +50,8 @@ final class Values {
             }
         };
         Forms.addTo(module);
-        Sorting.addTo(module);
-        Strict.addTo(module, mapper);
+        SortingSerializer.addTo(module);
+        StrictDeserializer.addTo(module, mapper);
         Untyped.addTo(module);
         mapper.registerModules(new JavaTimeModule(), module);
     }
@@ -60,13 +60,14 @@ final class Values {
      * Returns the codec for a type. Set {@code byBytes} for keys and other data that the service finds by its
      * bytes: such data keeps the forms of the first release.
      */
-    <T> Codec<T> codec(Type of, boolean byBytes) {
-        var type = mapper.constructType(of);
-        var any = byBytes || earlier ? mapper.writer().withAttribute(Forms.FIRST, true) : mapper.writer();
+    <T> Codec<T> codec(Type javaType, boolean byBytes) {
+        var type = mapper.constructType(javaType);
+        var untyped = byBytes || earlierForms
+            ? mapper.writer().withAttribute(Forms.EARLIER_FORMS, true) : mapper.writer();
         // With writerFor, Jackson would write only what the declared class of each member has.
-        var declared = any.forType(type);
+        var declared = untyped.forType(type);
         // Members get their type ids only if the writer knows the declared type.
-        var other = type.isContainerType() || type.isReferenceType() ? declared : any;
+        var other = type.isContainerType() || type.isReferenceType() ? declared : untyped;
         var reader = mapper.readerFor(type);
         return new Codec<>(value -> {
             var writer = value != null && type.hasRawClass(value.getClass()) ? declared : other;
@@ -75,7 +76,7 @@ final class Values {
             } catch (IOException error) {
                 throw QuorateException.invalid(reason(error)).because(error);
             } catch (StackOverflowError error) {
-                throw QuorateException.invalid(ENDLESS);
+                throw QuorateException.invalid(TOO_DEEP);
             }
         }, (raw, in) -> {
             byte[] data = Codec.BYTES.read().apply(raw, in);
@@ -92,7 +93,7 @@ final class Values {
     }
 
     private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {
-        var out = new Sorting.Output(type, losses.check(value, type) || earlier);
+        var out = new SortingSerializer.Output(type, losses.check(value, type) || earlierForms);
         writer.writeValue(out, value);
         byte[] data = out.toByteArray();
         if (!Cbor.hasFraction(data)) return data;
@@ -104,9 +105,9 @@ final class Values {
         if (Arrays.equals(Arrays.copyOf(data, 2), UNREADABLE_TAG)) {
             throw new IOException("the stored bytes are no value");
         }
-        var reading = new Reading(data);
-        T value = reader.withAttribute(Reading.class, reading).readValue(data);
-        reading.settle(writer, value);
+        var reading = new ReadState(data);
+        T value = reader.withAttribute(ReadState.class, reading).readValue(data);
+        reading.checkConversions(writer, value);
         return value;
     }
 
@@ -115,7 +116,7 @@ final class Values {
         if (!(error instanceof JsonMappingException mapping) || mapping.getPath().isEmpty()) {
             return "cannot encode it: " + text;
         }
-        if (mapping.getPath().size() > 2 * DEPTH_MAX) return ENDLESS;
+        if (mapping.getPath().size() > 2 * DEPTH_MAX) return TOO_DEEP;
         return mapping.getPath().stream()
             .map(it -> it.getFieldName() == null ? "[" + it.getIndex() + "]" : "." + it.getFieldName())
             .collect(Collectors.joining("", "cannot encode value", ": " + text));

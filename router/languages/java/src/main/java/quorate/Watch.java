@@ -8,19 +8,20 @@ import java.util.function.Function;
  * it continues in a new one, or fails if it is still listing the initial contents.
  */
 public final class Watch<E> extends Cursor<E> {
-    private final int told, asked;
-    private final int[] starts;
+    private final int responseField, requestField;
+    private final int[] startFields;
     private volatile String position;
 
     /**
      * Starts the watch. The int arguments are field numbers: of the position in responses, of the position in
      * the request, and of the request's fields that a position replaces.
      */
-    Watch(Request request, Function<Fields, E> read, int told, int asked, int... starts) {
+    Watch(Request request, Function<Fields, E> read,
+        int responseField, int requestField, int... startFields) {
         super(request, read);
-        this.told = told;
-        this.asked = asked;
-        this.starts = starts;
+        this.responseField = responseField;
+        this.requestField = requestField;
+        this.startFields = startFields;
         try {
             for (long deadline = Clock.deadline(request.timeout); !hasBegun && !isClosed; ) {
                 if (!receive(deadline)) throw request.link.timedOut();
@@ -41,9 +42,9 @@ public final class Watch<E> extends Cursor<E> {
     boolean hasItem(Fields response) { return response.raw(Wire.RESULT) != null; }
 
     @Override
-    void passed(Fields response) {
+    void onPassed(Fields response) {
         hasBegun = true;
-        position = response.optional(told, Codec.STR);
+        position = response.optional(responseField, Codec.STR);
     }
 
     /**
@@ -51,7 +52,7 @@ public final class Watch<E> extends Cursor<E> {
      * history that the watch followed is gone.
      */
     @Override
-    QuorateException reported(QuorateException error) {
+    QuorateException translateError(QuorateException error) {
         if (!hasBegun || !(error instanceof BadPositionException)) return error;
         return new CompactedException("the watch cannot continue: " + error.getMessage(), error.retry);
     }
@@ -60,8 +61,8 @@ public final class Watch<E> extends Cursor<E> {
     boolean continuesAfter(QuorateException error) {
         if (!isOutage(error)) return false;
         if (position == null) return !hasBegun;
-        for (int number : starts) request.fields.remove(number);
-        request.fields.put(asked, Codec.STR, position);
+        for (int number : startFields) request.fields.remove(number);
+        request.fields.put(requestField, Codec.STR, position);
         return true;
     }
 }

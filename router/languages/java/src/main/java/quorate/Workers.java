@@ -55,7 +55,7 @@ final class Workers implements Executor {
         try {
             factory.newThread(this::work).start();
         } catch (OutOfMemoryError noThread) {
-            if (!leaveToOthers()) work();
+            if (!onStartFailed()) work();
         }
     }
 
@@ -68,7 +68,7 @@ final class Workers implements Executor {
      * Handles a failure to start a thread. Returns false if no other thread can run the task, so the caller
      * must. That happens only in a closed pool, whose client has no leases that could be delayed.
      */
-    private synchronized boolean leaveToOthers() {
+    private synchronized boolean onStartFailed() {
         pauseUntil = Clock.now() + PAUSE_MICROS;
         if (threads == 1 && isClosed) return false;
         threads--;

@@ -15,7 +15,7 @@ final class Working<V> {
     private final Consumer<Task<V>> worker;
     private volatile boolean isStopped;
     /** The latest call that takes a task. */
-    private volatile Call taking;
+    private volatile Call takeCall;
 
     Working(Supplier<Step<Task<V>>> take, Duration retryIn, Consumer<Task<V>> worker) {
         this.take = take;
@@ -40,7 +40,7 @@ final class Working<V> {
     }
 
     private void withdraw() {
-        var call = taking;
+        var call = takeCall;
         if (call != null) call.giveUp(new CancelledException("the worker was stopped", Retry.SAFE));
     }
 
@@ -48,7 +48,7 @@ final class Working<V> {
     private Task<V> next() {
         try {
             return take.get().call(call -> {
-                taking = call;
+                takeCall = call;
                 if (isStopped) withdraw();
             });
         } catch (CancelledException error) {
@@ -61,7 +61,7 @@ final class Working<V> {
         try {
             if (task.isValid()) worker.accept(task);
         } catch (Throwable error) {
-            if (QuorateException.isByInterrupt(error)) Thread.currentThread().interrupt();
+            if (QuorateException.isCausedByInterrupt(error)) Thread.currentThread().interrupt();
             if (Thread.currentThread().isInterrupted()) throw error;
             Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
             try {

@@ -13,40 +13,40 @@ import java.util.function.Supplier;
  * The future of a call, or a later stage of it. Completing or cancelling the call's own future early first
  * withdraws the call.
  */
-final class Pending<T> extends CompletableFuture<T> {
+final class CallFuture<T> extends CompletableFuture<T> {
     private final Call call;
-    private final Pending<?> first;
+    private final CallFuture<?> root;
     private final AtomicReference<QuorateException> withdrawal = new AtomicReference<>();
     /** Ends the future whose timeout has withdrawn the call. */
-    private volatile Runnable overdue;
+    private volatile Runnable onTimeout;
     private Supplier<T> decode;
     private Runnable deliver;
 
-    Pending(Call call, Supplier<T> decode) {
+    CallFuture(Call call, Supplier<T> decode) {
         this.call = call;
         this.decode = decode;
-        first = this;
+        root = this;
         var threads = call.request.link.threads;
         call.outcome.thenAccept(error -> {
             if (isWithdrawn()) return;
             // Pings name a grant only once it is decoded, and its lease must not wait for other callbacks.
             if (error == null && (takes() || call.request.session != null)) {
-                threads.chores.execute(this::delivery);
+                threads.chores.execute(this::prepareDelivery);
             }
-            threads.callBack(() -> delivery().run(), call.isNested);
+            threads.callBack(() -> prepareDelivery().run(), call.isNested);
         });
     }
 
-    private Pending(Pending<?> first) {
-        this.first = first;
-        call = first.call;
+    private CallFuture(CallFuture<?> root) {
+        this.root = root;
+        call = root.call;
     }
 
     /**
      * Returns the action that completes this future. It decodes the result only once, since decoding creates
      * the grants.
      */
-    private synchronized Runnable delivery() {
+    private synchronized Runnable prepareDelivery() {
         if (deliver == null) {
             try {
                 T result = decode.get();
@@ -64,33 +64,33 @@ final class Pending<T> extends CompletableFuture<T> {
      * Whether ending this future withdraws the call. A later stage withdraws only a call that takes or
      * acquires, whose result would otherwise be lost.
      */
-    private boolean withdraws() { return this == first || takes(); }
+    private boolean withdraws() { return this == root || takes(); }
 
     /** Whether the withdrawal has succeeded. Call it only once the call has its outcome. */
     private boolean isWithdrawn() {
         var error = call.outcome.join();
-        return error != null && error == first.withdrawal.get();
+        return error != null && error == root.withdrawal.get();
     }
 
     private CompletableFuture<QuorateException> withdraw() {
         var reason = new CancelledException("the caller gave up", Retry.SAFE);
-        if (first.withdrawal.compareAndSet(null, reason)) call.giveUp(reason);
+        if (root.withdrawal.compareAndSet(null, reason)) call.giveUp(reason);
         return call.outcome;
     }
 
     private boolean end(BooleanSupplier early) {
-        if (first.isDone() || !withdraws()) return early.getAsBoolean();
+        if (root.isDone() || !withdraws()) return early.getAsBoolean();
         withdraw().join();
-        if (!isWithdrawn()) first.delivery().run();
+        if (!isWithdrawn()) root.prepareDelivery().run();
         boolean hasEnded = early.getAsBoolean();
-        first.delivery().run();
+        root.prepareDelivery().run();
         return hasEnded;
     }
 
-    private CompletableFuture<T> after(long time, TimeUnit unit, Runnable end) {
+    private CompletableFuture<T> scheduleTimeout(long time, TimeUnit unit, Runnable end) {
         var link = call.request.link;
-        link.unless(this, Duration.ofNanos(unit.toNanos(time)), () -> {
-            first.overdue = end;
+        link.runUnlessDone(this, Duration.ofNanos(unit.toNanos(time)), () -> {
+            root.onTimeout = end;
             withdraw().thenRun(() -> link.threads.callBack(end, call.isNested));
         });
         return this;
@@ -102,20 +102,20 @@ final class Pending<T> extends CompletableFuture<T> {
      * breaks no order.
      */
     private boolean mayHelp() {
-        boolean isFree = call.request.link.threads.given == null && first.getNumberOfDependents() == 0;
-        return (isFree || Threads.isInCallback()) && !isDone() && !first.isDone();
+        boolean isFree = call.request.link.threads.userExecutor == null && root.getNumberOfDependents() == 0;
+        return (isFree || Threads.isInCallback()) && !isDone() && !root.isDone();
     }
 
     /**
      * Returns the future to wait for. Another future may end a later stage before the call has its outcome.
      */
     private CompletableFuture<?> outcome() {
-        return this == first ? call.outcome : anyOf(call.outcome, this);
+        return this == root ? call.outcome : anyOf(call.outcome, this);
     }
 
     private void help() {
         if (!call.outcome.isDone() || !mayHelp()) return;
-        var end = isWithdrawn() ? first.overdue : first.delivery();
+        var end = isWithdrawn() ? root.onTimeout : root.prepareDelivery();
         if (end != null) end.run();
     }
 
@@ -142,7 +142,7 @@ final class Pending<T> extends CompletableFuture<T> {
     }
 
     @Override
-    public <U> CompletableFuture<U> newIncompleteFuture() { return new Pending<>(first); }
+    public <U> CompletableFuture<U> newIncompleteFuture() { return new CallFuture<>(root); }
 
     @Override
     public boolean cancel(boolean interrupts) { return end(() -> super.cancel(interrupts)); }
@@ -158,12 +158,12 @@ final class Pending<T> extends CompletableFuture<T> {
     @Override
     public CompletableFuture<T> orTimeout(long time, TimeUnit unit) {
         if (!withdraws()) return super.orTimeout(time, unit);
-        return after(time, unit, () -> completeExceptionally(new TimeoutException()));
+        return scheduleTimeout(time, unit, () -> completeExceptionally(new TimeoutException()));
     }
 
     @Override
     public CompletableFuture<T> completeOnTimeout(T value, long time, TimeUnit unit) {
         if (!withdraws()) return super.completeOnTimeout(value, time, unit);
-        return after(time, unit, () -> complete(value));
+        return scheduleTimeout(time, unit, () -> complete(value));
     }
 }

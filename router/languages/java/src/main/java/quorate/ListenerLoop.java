@@ -9,7 +9,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 
 /** Passes the items of a cursor to a listener, one at a time. It uses a thread only while items are ready. */
-final class Listening<T> {
+final class ListenerLoop<T> {
     /** After this many items, other callbacks get their turn. */
     private static final int ITEMS_MAX = 32;
     private final CompletableFuture<Void> future = new CompletableFuture<>();
@@ -23,13 +23,13 @@ final class Listening<T> {
     private Long deadline;
     private volatile Future<?> timer;
 
-    Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener) {
-        this(cursor, executor, listener, Listening::rethrow);
+    ListenerLoop(Cursor<T> cursor, Executor executor, Consumer<? super T> listener) {
+        this(cursor, executor, listener, ListenerLoop::rethrow);
     }
 
     static void rethrow(UnreadableException error) { throw error; }
 
-    Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener,
+    ListenerLoop(Cursor<T> cursor, Executor executor, Consumer<? super T> listener,
             Consumer<? super UnreadableException> onUnreadable) {
         this.onUnreadable = onUnreadable;
         this.cursor = cursor;
@@ -59,7 +59,7 @@ final class Listening<T> {
                     return;
                 }
                 deliver();
-                cursor.inWork.clear(); // The entry is done, although another thread may ask for the next.
+                cursor.inProgress.clear(); // The entry is done, although another thread may ask for the next.
                 deadline = Clock.deadline(cursor.request.timeout);
             }
             if (cursor.isClosed) future.complete(null);

@@ -52,9 +52,9 @@ import java.util.stream.Stream;
 
 /**
  * Wraps Jackson's own deserializers of scalars, which accept 5 as true and "" as null. Jackson's switches
- * against that would also refuse what its annotations write. {@link Reading} decides the doubtful cases.
+ * against that would also refuse what its annotations write. {@link ReadState} decides the doubtful cases.
  */
-final class Strict extends DelegatingDeserializer {
+final class StrictDeserializer extends DelegatingDeserializer {
     private static final Pattern NUMBER = Pattern.compile("\\s*[-+]?\\d+(\\.\\d*)?\\s*");
     private static final String JACKSON = ObjectMapper.class.getPackageName().replace("databind", "");
     private final Settings settings;
@@ -107,14 +107,14 @@ final class Strict extends DelegatingDeserializer {
         }
     }
 
-    private Strict(
-        JsonDeserializer<?> usual, Settings settings, JsonFormat.Value format, boolean hasOwnWriter) {
-        super(usual);
+    private StrictDeserializer(
+        JsonDeserializer<?> delegate, Settings settings, JsonFormat.Value format, boolean hasOwnWriter) {
+        super(delegate);
         this.settings = settings;
         this.format = format;
         this.hasOwnWriter = hasOwnWriter;
-        var own = handledType().isArray() ? handledType().getComponentType() : handledType();
-        type = own.isPrimitive() ? ClassUtil.wrapperType(own) : own;
+        var element = handledType().isArray() ? handledType().getComponentType() : handledType();
+        type = element.isPrimitive() ? ClassUtil.wrapperType(element) : element;
         kind = Stream.of(Kind.values()).filter(it -> it.types.contains(type)).findAny().orElse(Kind.TEXT);
     }
 
@@ -125,16 +125,16 @@ final class Strict extends DelegatingDeserializer {
         for (var element : List.of(
             boolean.class, byte.class, short.class, int.class, long.class, float.class, double.class)) {
             module.addDeserializer((Class<Object>) element.arrayType(),
-                new Strict(PrimitiveArrayDeserializers.forType(element), settings, none, false));
+                new StrictDeserializer(PrimitiveArrayDeserializers.forType(element), settings, none, false));
         }
         module.setDeserializerModifier(new BeanDeserializerModifier() {
             @Override
             public JsonDeserializer<?> modifyDeserializer(
-                DeserializationConfig config, BeanDescription bean, JsonDeserializer<?> it) {
-                boolean isScalar = it instanceof StdScalarDeserializer || it.handledType() == Time.class;
-                return isScalar && it.getClass().getName().startsWith(JACKSON)
-                    && Shapes.isOfJava(it.handledType()) && it.handledType() != Object.class
-                    ? new Strict(it, settings, none, false) : it;
+                DeserializationConfig config, BeanDescription bean, JsonDeserializer<?> base) {
+                boolean isScalar = base instanceof StdScalarDeserializer || base.handledType() == Time.class;
+                return isScalar && base.getClass().getName().startsWith(JACKSON)
+                    && Shapes.isJdkType(base.handledType()) && base.handledType() != Object.class
+                    ? new StrictDeserializer(base, settings, none, false) : base;
             }
 
             @Override
@@ -147,29 +147,30 @@ final class Strict extends DelegatingDeserializer {
             /** Jackson counts OptionalInt and similar types as references. */
             @Override
             public JsonDeserializer<?> modifyReferenceDeserializer(DeserializationConfig config,
-                ReferenceType type, BeanDescription bean, JsonDeserializer<?> it) {
-                return modifyDeserializer(config, bean, it);
+                ReferenceType type, BeanDescription bean, JsonDeserializer<?> base) {
+                return modifyDeserializer(config, bean, base);
             }
 
             @Override
             public JsonDeserializer<?> modifyEnumDeserializer(
-                DeserializationConfig config, JavaType type, BeanDescription bean, JsonDeserializer<?> it) {
-                return it.getClass() == EnumDeserializer.class ? new Strict(it, settings, none, false) : it;
+                DeserializationConfig config, JavaType type, BeanDescription bean, JsonDeserializer<?> base) {
+                return base.getClass() == EnumDeserializer.class
+                    ? new StrictDeserializer(base, settings, none, false) : base;
             }
         });
     }
 
     @Override
-    protected JsonDeserializer<?> newDelegatingInstance(JsonDeserializer<?> usual) {
-        return new Strict(usual, settings, format, hasOwnWriter);
+    protected JsonDeserializer<?> newDelegatingInstance(JsonDeserializer<?> delegate) {
+        return new StrictDeserializer(delegate, settings, format, hasOwnWriter);
     }
 
     @Override
     public JsonDeserializer<?> createContextual(DeserializationContext context, BeanProperty field)
         throws JsonMappingException {
-        var usual = context.handleSecondaryContextualization(
+        var delegate = context.handleSecondaryContextualization(
             _delegatee, field, context.constructType(handledType()));
-        return new Strict(usual, settings, findFormatOverrides(context, field, handledType()),
+        return new StrictDeserializer(delegate, settings, findFormatOverrides(context, field, handledType()),
             field != null && field.getAnnotation(JsonSerialize.class) != null);
     }
 
@@ -184,7 +185,7 @@ final class Strict extends DelegatingDeserializer {
     public Object deserialize(JsonParser in, DeserializationContext context) throws IOException {
         var token = in.currentToken();
         if (token == JsonToken.VALUE_STRING && type == String.class) return in.getText();
-        if (handledType().isArray()) return array(in, context);
+        if (handledType().isArray()) return readArray(in, context);
         if (token == null || !token.isScalarValue()) return super.deserialize(in, context);
         if (token == JsonToken.VALUE_NUMBER_INT) {
             // The first Go client stored nanoseconds.
@@ -192,21 +193,21 @@ final class Strict extends DelegatingDeserializer {
             // Some versions of Jackson truncate an AtomicLong to 32 bits.
             if (type == AtomicLong.class) return new AtomicLong(in.getLongValue());
         }
-        Object value = token == JsonToken.VALUE_STRING ? date(in, context) : null;
+        Object value = token == JsonToken.VALUE_STRING ? readDate(in, context) : null;
         if (value != null) return value;
         value = super.deserialize(in, context);
-        check(in, context);
-        if (!fits(in, value)) doubt(in, context);
+        checkNumber(in, context);
+        if (!fits(in, value)) noteConversion(in, context);
         if (kind != Kind.NUMBER) return value;
         if (value instanceof Integer small) return small.longValue();
         return value instanceof Float small ? (Object) small.doubleValue() : value;
     }
 
-    private Object array(JsonParser in, DeserializationContext context) throws IOException {
+    private Object readArray(JsonParser in, DeserializationContext context) throws IOException {
         if (!in.isExpectedStartArrayToken()) {
             var token = in.currentToken();
             if (type == Byte.class ? Kind.TEXT.has(token) : token.isScalarValue() && !kind.has(token)) {
-                doubt(in, context);
+                noteConversion(in, context);
             }
             return super.deserialize(in, context);
         }
@@ -215,8 +216,8 @@ final class Strict extends DelegatingDeserializer {
             public JsonToken nextToken() throws IOException {
                 var token = in.nextToken();
                 if (token.isScalarValue() && token != JsonToken.VALUE_NULL) {
-                    check(in, context);
-                    if (!kind.has(token)) doubt(in, context);
+                    checkNumber(in, context);
+                    if (!kind.has(token)) noteConversion(in, context);
                 }
                 return token;
             }
@@ -224,16 +225,16 @@ final class Strict extends DelegatingDeserializer {
     }
 
     /** Reads a date as {@link Forms} writes it, whatever pattern its field has. Null for anything else. */
-    private Object date(JsonParser in, DeserializationContext context) throws IOException {
-        boolean isOld = Date.class.isAssignableFrom(type);
-        if (!isOld && !format.hasPattern() || !Reading.isDate(in, context)) return null;
+    private Object readDate(JsonParser in, DeserializationContext context) throws IOException {
+        boolean isLegacyDate = Date.class.isAssignableFrom(type);
+        if (!isLegacyDate && !format.hasPattern() || !ReadState.isDate(in, context)) return null;
         var date = OffsetDateTime.parse(in.getText());
         long millis = date.toInstant().toEpochMilli();
         if (type == Instant.class) return date.toInstant();
         if (type == OffsetDateTime.class) return date;
         if (type == ZonedDateTime.class) return date.toZonedDateTime();
         if (type == Date.class) return new Date(millis);
-        if (!isOld) return null;
+        if (!isLegacyDate) return null;
         if (type == Timestamp.class) return Timestamp.from(date.toInstant());
         return type == Time.class ? new Time(millis) : new java.sql.Date(millis);
     }
@@ -246,7 +247,7 @@ final class Strict extends DelegatingDeserializer {
     }
 
     /** Refuses the numbers that Jackson would change. It refuses those beyond a short or an int itself. */
-    private void check(JsonParser in, DeserializationContext context) throws IOException {
+    private void checkNumber(JsonParser in, DeserializationContext context) throws IOException {
         boolean fits = true;
         if (in.hasToken(JsonToken.VALUE_NUMBER_INT) && (kind == Kind.REAL || type == Byte.class)) {
             long whole = in.getLongValue();
@@ -288,8 +289,8 @@ final class Strict extends DelegatingDeserializer {
         return !text.isEmpty() && text.charAt(0) <= '9' && NUMBER.matcher(text).matches();
     }
 
-    /** Leaves the token to {@link Reading}, unless the program has asked for this conversion. */
-    private void doubt(JsonParser in, DeserializationContext context) throws IOException {
+    /** Leaves the token to {@link ReadState}, unless the program has asked for this conversion. */
+    private void noteConversion(JsonParser in, DeserializationContext context) throws IOException {
         var from = switch (in.currentToken()) {
             case VALUE_STRING ->
                 in.getText().isBlank() ? CoercionInputShape.EmptyString : CoercionInputShape.String;
@@ -304,7 +305,7 @@ final class Strict extends DelegatingDeserializer {
             default -> false;
         };
         if (!isWanted && !settings.namesCoercion(handledType(), logicalType(), from)) {
-            Reading.doubt(in, context, handledType());
+            ReadState.noteConversion(in, context, handledType());
         }
     }
 }

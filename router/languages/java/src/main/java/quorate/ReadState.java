@@ -18,7 +18,7 @@ import java.util.regex.Pattern;
  * more ways than a reader can see. So a conversion counts as right if the program writes that part the same
  * way.
  */
-final class Reading {
+final class ReadState {
     private static final Pattern DATE = Pattern.compile(
         "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d(\\.\\d{1,9})?(Z|[-+]\\d\\d(:\\d\\d){1,2})");
     private final byte[] data;
@@ -31,8 +31,9 @@ final class Reading {
     private record Part(String path, String kind, String content) {
         static Part at(JsonParser in) throws IOException {
             String path = in instanceof CBORParser ? "" : null;
-            for (var at = in.getParsingContext(); path != null && at != null; at = at.getParent()) {
-                if (at.inObject()) path = "." + at.getCurrentName() + path;
+            for (var context = in.getParsingContext(); path != null && context != null;
+                context = context.getParent()) {
+                if (context.inObject()) path = "." + context.getCurrentName() + path;
             }
             return switch (in.currentToken()) {
                 case VALUE_STRING -> new Part(path, "a text", in.getText());
@@ -44,17 +45,18 @@ final class Reading {
         }
     }
 
-    Reading(byte[] data) { this.data = data; }
+    ReadState(byte[] data) { this.data = data; }
 
     /** Notes that the current token is read as a type of another kind. */
-    static void doubt(JsonParser in, DeserializationContext context, Class<?> type) throws IOException {
-        if (!(context.getAttribute(Reading.class) instanceof Reading reading)) return;
+    static void noteConversion(JsonParser in, DeserializationContext context, Class<?> type)
+        throws IOException {
+        if (!(context.getAttribute(ReadState.class) instanceof ReadState reading)) return;
         if (reading.converted == null) reading.converted = new LinkedHashMap<>();
         reading.converted.put(Part.at(in), type);
     }
 
     /** Throws unless the program writes each converted part as it is stored. */
-    void settle(ObjectWriter writer, Object value) throws IOException {
+    void checkConversions(ObjectWriter writer, Object value) throws IOException {
         if (converted == null) return;
         try (var in = writer.getFactory().createParser(writer.writeValueAsBytes(value))) {
             while (in.nextToken() != null) {
@@ -80,7 +82,7 @@ final class Reading {
         if (!DATE.matcher(text).matches()) return false;
         int size = text.length();
         String head = size < 24 ? "" + (char) (0x60 + size) : "" + (char) 0x78 + (char) size;
-        return context.getAttribute(Reading.class) instanceof Reading reading
+        return context.getAttribute(ReadState.class) instanceof ReadState reading
             && new String(reading.data, ISO_8859_1).contains("\u00c0" + head + text);
     }
 }

@@ -35,14 +35,14 @@ import java.util.Spliterator;
  * a set that is declared as a LinkedHashSet, and a map that has an order. Jackson writes the members first,
  * because Python sorts by the stored form.
  */
-final class Sorting extends ContainerSerializer<Object> implements ContextualSerializer {
-    private final JsonSerializer<Object> usual;
+final class SortingSerializer extends ContainerSerializer<Object> implements ContextualSerializer {
+    private final JsonSerializer<Object> delegate;
     private final boolean isDeclaredOrder;
 
     @SuppressWarnings("unchecked")
-    private Sorting(JsonSerializer<?> usual, boolean isDeclaredOrder) {
-        super(usual.handledType(), false);
-        this.usual = (JsonSerializer<Object>) usual;
+    private SortingSerializer(JsonSerializer<?> delegate, boolean isDeclaredOrder) {
+        super(delegate.handledType(), false);
+        this.delegate = (JsonSerializer<Object>) delegate;
         this.isDeclaredOrder = isDeclaredOrder;
     }
 
@@ -74,15 +74,16 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
         module.setSerializerModifier(new BeanSerializerModifier() {
             @Override
             public JsonSerializer<?> modifyCollectionSerializer(
-                SerializationConfig config, CollectionType type, BeanDescription bean, JsonSerializer<?> it) {
-                return type.isTypeOrSubTypeOf(List.class) ? it : around(it, false);
+                SerializationConfig config, CollectionType type, BeanDescription bean,
+                JsonSerializer<?> base) {
+                return type.isTypeOrSubTypeOf(List.class) ? base : wrap(base, false);
             }
 
             @Override
             public JsonSerializer<?> modifyMapSerializer(
-                SerializationConfig config, MapType type, BeanDescription bean, JsonSerializer<?> it) {
+                SerializationConfig config, MapType type, BeanDescription bean, JsonSerializer<?> base) {
                 boolean isSorted = config.isEnabled(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS);
-                return isSorted ? it : around(it, false);
+                return isSorted ? base : wrap(base, false);
             }
         });
     }
@@ -95,8 +96,8 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
         return writer instanceof ContainerSerializer || writer instanceof StaticListSerializerBase;
     }
 
-    private static JsonSerializer<?> around(JsonSerializer<?> usual, boolean isDeclaredOrder) {
-        return writesMembers(usual) ? new Sorting(usual, isDeclaredOrder) : usual;
+    private static JsonSerializer<?> wrap(JsonSerializer<?> delegate, boolean isDeclaredOrder) {
+        return writesMembers(delegate) ? new SortingSerializer(delegate, isDeclaredOrder) : delegate;
     }
 
     private static boolean hasOrder(Class<?> type) {
@@ -105,30 +106,30 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
 
     private static boolean namesOrder(JavaType type) {
         return hasOrder(type.getRawClass()) || type.isArrayType() && namesOrder(type.getContentType())
-            || type.getBindings().getTypeParameters().stream().anyMatch(Sorting::namesOrder);
+            || type.getBindings().getTypeParameters().stream().anyMatch(SortingSerializer::namesOrder);
     }
 
     @Override
-    public JsonSerializer<?> createContextual(SerializerProvider all, BeanProperty field)
+    public JsonSerializer<?> createContextual(SerializerProvider provider, BeanProperty field)
         throws JsonMappingException {
-        var fitted = all.handleSecondaryContextualization(usual, field);
-        if (field == null || field.getType() == null) return around(fitted, false);
+        var fitted = provider.handleSecondaryContextualization(delegate, field);
+        if (field == null || field.getType() == null) return wrap(fitted, false);
         var keys = field.getAnnotation(JsonPropertyOrder.class);
         if (keys != null && keys.alphabetic() && field.getType().isMapLikeType()) return fitted;
         var read = field.getAnnotation(JsonDeserialize.class);
         boolean isReadInOrder = read != null && (hasOrder(read.as()) || hasOrder(read.contentAs()));
-        return around(fitted, isReadInOrder || namesOrder(field.getType()));
+        return wrap(fitted, isReadInOrder || namesOrder(field.getType()));
     }
 
     /** Returns the output if the value is to be sorted in it, or else null. */
-    private Output sorter(Object value, JsonGenerator out) throws IOException {
+    private Output outputToSort(Object value, JsonGenerator out) throws IOException {
         if (!(out.getOutputTarget() instanceof Output output) || output.keepsOrder) return null;
         if (value instanceof Set<?> set && set.size() > 1) {
             if ((isDeclaredOrder || namesOrder(output.type)) && isLinked(set)) return null;
         } else if (value instanceof Map<?, ?> map && map.size() > 1) {
             // The maps of other libraries may have an order and not say so.
             var entries = map.entrySet();
-            if (!Shapes.isOfJava(entries.getClass())) return null;
+            if (!Shapes.isJdkType(entries.getClass())) return null;
             if (map instanceof EnumMap || isLinked(entries)) return null;
         } else {
             return null;
@@ -142,50 +143,53 @@ final class Sorting extends ContainerSerializer<Object> implements ContextualSer
     }
 
     @Override
-    public void serialize(Object value, JsonGenerator out, SerializerProvider all) throws IOException {
-        var output = sorter(value, out);
+    public void serialize(Object value, JsonGenerator out, SerializerProvider provider) throws IOException {
+        var output = outputToSort(value, out);
         int start = output == null ? 0 : output.size();
-        usual.serialize(value, out, all);
+        delegate.serialize(value, out, provider);
         if (output == null) return;
         out.flush();
         output.sort(start, false);
     }
 
     @Override
-    public void serializeWithType(Object value, JsonGenerator out, SerializerProvider all, TypeSerializer ids)
-        throws IOException {
+    public void serializeWithType(
+        Object value, JsonGenerator out, SerializerProvider provider, TypeSerializer ids) throws IOException {
         var place = ids.getTypeInclusion();
         boolean isWrapped = place == JsonTypeInfo.As.WRAPPER_ARRAY || place == JsonTypeInfo.As.WRAPPER_OBJECT
             || place == JsonTypeInfo.As.PROPERTY && value instanceof Set;
-        var output = isWrapped ? sorter(value, out) : null;
+        var output = isWrapped ? outputToSort(value, out) : null;
         int start = output == null ? 0 : output.size();
-        usual.serializeWithType(value, out, all, ids);
+        delegate.serializeWithType(value, out, provider, ids);
         if (output == null) return;
         out.flush();
         output.sort(start, true);
     }
 
     @Override
-    public boolean isEmpty(SerializerProvider all, Object value) { return usual.isEmpty(all, value); }
+    public boolean isEmpty(SerializerProvider provider, Object value) {
+        return delegate.isEmpty(provider, value);
+    }
 
     @Override
     public JavaType getContentType() {
-        return usual instanceof ContainerSerializer<?> it ? it.getContentType() : TypeFactory.unknownType();
+        return delegate instanceof ContainerSerializer<?> it
+            ? it.getContentType() : TypeFactory.unknownType();
     }
 
     @Override
     public JsonSerializer<?> getContentSerializer() {
-        return usual instanceof ContainerSerializer<?> it ? it.getContentSerializer() : null;
+        return delegate instanceof ContainerSerializer<?> it ? it.getContentSerializer() : null;
     }
 
     @Override
     public boolean hasSingleElement(Object value) {
-        return usual instanceof ContainerSerializer<Object> it && it.hasSingleElement(value);
+        return delegate instanceof ContainerSerializer<Object> it && it.hasSingleElement(value);
     }
 
     @Override
     protected ContainerSerializer<?> _withValueTypeSerializer(TypeSerializer ids) {
-        if (!(usual instanceof ContainerSerializer<?> it)) return this;
-        return new Sorting(it.withValueTypeSerializer(ids), isDeclaredOrder);
+        if (!(delegate instanceof ContainerSerializer<?> it)) return this;
+        return new SortingSerializer(it.withValueTypeSerializer(ids), isDeclaredOrder);
     }
 }

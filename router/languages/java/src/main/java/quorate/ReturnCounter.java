@@ -7,7 +7,7 @@ import java.util.Map;
  * Counts how often a client has closed each task unfinished. A shutdown does that only once, so a high count
  * points to a faulty worker.
  */
-final class Returns {
+final class ReturnCounter {
     private static final int TASKS_MAX = 4096;
 
     /** Identifies an attempt at a task. Ids repeat among queues, so it includes a hash of the value. */
