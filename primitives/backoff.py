@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Pauses:
+class RetryDelays:
     """Retry delays in seconds that double up to a maximum. The caller sleeps, and adds jitter if it needs
     any."""
 

@@ -122,7 +122,7 @@ class Overloaded(QuorateError):
     @property
     def retry_after(self) -> float | None:
         """How many seconds to wait before a retry; None if the node has not said."""
-        wait_ms = hinted_ms(str(self))
+        wait_ms = parse_retry_hint_ms(str(self))
         return wait_ms / 1000 if wait_ms else None
 
 
@@ -172,15 +172,16 @@ class OverflowRefused(QuorateError):
 _HINT: Final = re.compile(r"; try again in (\d{1,6}) ms$")
 
 
-def with_hint(text: str, wait_ms: int) -> str:
+def add_retry_hint(text: str, wait_ms: int) -> str:
     """Returns the message of an OVERLOADED answer, with a hint that says when to retry."""
     return f"{text}; try again in {wait_ms} ms"
 
 
-def hinted_ms(text: str) -> int:
-    """Returns the delay in ms that :func:`with_hint` added to an error message, or 0 if it has no hint."""
-    found = _HINT.search(text)
-    return int(found[1]) if found else 0
+def parse_retry_hint_ms(text: str) -> int:
+    """Returns the delay in ms that :func:`add_retry_hint` added to an error message, or 0 if it has no
+    hint."""
+    match = _HINT.search(text)
+    return int(match[1]) if match else 0
 
 
 class Code:
@@ -270,7 +271,7 @@ token file may still get a new token. The mark is a text because a subclass woul
 programs see."""
 
 
-def is_of_late_token(error: QuorateError) -> bool:
+def is_awaiting_token(error: QuorateError) -> bool:
     """Whether the error will stop occurring once the client's token file has a valid token."""
     return AWAITS_TOKEN in str(error)
 

@@ -18,13 +18,13 @@ class ProcessLocal(Generic[T]):
     """
 
     def __init__(self) -> None:
-        self.creator: Final = os.getpid()
+        self.creator_pid: Final = os.getpid()
         self._values: Final[dict[int, T]] = {}
 
     @property
     def is_inherited(self) -> bool:
         """Whether this process is a fork of the process that created this object."""
-        return os.getpid() != self.creator
+        return os.getpid() != self.creator_pid
 
     def get(self) -> T | None:
         """Returns this process's value, or None."""

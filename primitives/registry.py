@@ -190,25 +190,25 @@ def machines() -> dict[int, Machine]:
     """Returns a new state machine of each type, including the catalog, by the type's number."""
     from quorate.primitives.host.partitions.catalog import CatalogMachine
 
-    built: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}
-    for found in TYPES:
-        module = import_module(found.machine_module)
-        machine = cast("Machine", getattr(module, f"{found.handle}Machine")())
-        built[machine.TYPE] = machine
-    return built
+    machine_by_type: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}
+    for primitive_type in TYPES:
+        module = import_module(primitive_type.machine_module)
+        machine = cast("Machine", getattr(module, f"{primitive_type.handle}Machine")())
+        machine_by_type[machine.TYPE] = machine
+    return machine_by_type
 
 
 @cache
-def handle(name: str) -> type[Handle]:
+def load_handle_class(name: str) -> type[Handle]:
     """Returns the handle class of the type called ``name``. Raises KeyError for an unknown type."""
-    found = next((found for found in TYPES if found.name == name), None)
-    if found is None:
+    primitive_type = next((primitive_type for primitive_type in TYPES if primitive_type.name == name), None)
+    if primitive_type is None:
         raise KeyError(name)
-    return cast("type[Handle]", getattr(import_module(found.module), found.handle))
+    return cast("type[Handle]", getattr(import_module(primitive_type.module), primitive_type.handle))
 
 
 @cache
-def names() -> dict[int, str]:
+def names_by_number() -> dict[int, str]:
     """Returns the names of the types by their numbers."""
     from quorate.primitives.wire.records import Type
 

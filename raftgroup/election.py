@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.raftgroup.leading import become_leader, quorum_heard, send_heartbeats
+from quorate.raftgroup.leading import become_leader, check_quorum, send_heartbeats
 from quorate.raftgroup.ordering import (
-    FAILURES_MAX,
+    GOAL_UNKNOWN,
     QUICK_PREVOTES,
     QUICK_TICKS,
-    UNHEARD,
+    TIMEOUT_DOUBLINGS_MAX,
+    has_recent_leader,
     has_timed_out,
-    hears_leader,
     random_timeout,
 )
-from quorate.raftgroup.quiescence import may_follower_quiesce, member_woke
+from quorate.raftgroup.quiescence import may_follower_quiesce, on_member_woke
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.state import State, become_follower, enter_term
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Role, Term
@@ -27,19 +27,19 @@ RETRY_TICKS: Final = (2, 7)
 """The range of ticks after which a candidate tries again when a voter has refused it."""
 
 
-def tick_leader(s: State, number: int | None) -> None:
+def tick_leader(s: State, tick_number: int | None) -> None:
     """Advances a leader by one tick: sends heartbeats, checks that a quorum is alive, and aborts a leadership
     transfer that takes too long.
 
     Members reply to the first heartbeat after a quorum check. All groups of a node get the same tick
-    ``number``, so their replies arrive at the same ticks. A quorum check may be delayed by one tick, so that
-    a new leader's checks soon coincide with those of the other groups.
+    ``tick_number``, so their replies arrive at the same ticks. A quorum check may be delayed by one tick, so
+    that a new leader's checks soon coincide with those of the other groups.
     """
     config = s.config
-    checks = True
-    if number is not None:
-        s.heartbeat_elapsed = number % config.heartbeat_ticks
-        checks = (number + 1 - config.heartbeat_ticks) % config.election_ticks == 0
+    is_check_tick = True
+    if tick_number is not None:
+        s.heartbeat_elapsed = tick_number % config.heartbeat_ticks
+        is_check_tick = (tick_number + 1 - config.heartbeat_ticks) % config.election_ticks == 0
     if s.transferee != NOBODY:
         s.transfer_elapsed += 1
         if s.transfer_elapsed >= config.election_ticks:
@@ -49,10 +49,10 @@ def tick_leader(s: State, number: int | None) -> None:
                 return
     s.elapsed += 1
     # Until a member has stored an entry of this term, even its replies to heartbeats wait for a sync.
-    timeout = config.election_ticks + (s.sync_ticks if s.commit < s.own_first else 0)
-    if s.elapsed > timeout or (checks and s.elapsed == timeout):
+    timeout = config.election_ticks + (s.sync_ticks if s.commit < s.term_first_index else 0)
+    if s.elapsed > timeout or (is_check_tick and s.elapsed == timeout):
         s.elapsed = 0
-        if not quorum_heard(s):
+        if not check_quorum(s):
             become_follower(s, s.term, NOBODY)
             return
     s.heartbeat_elapsed += 1
@@ -131,7 +131,7 @@ def resign(s: State) -> None:
         for voter in sorted(s.voters - {s.id}):
             s.messages.append(Message(MessageKind.PRE_VOTE, s.id, voter, Term(s.term + 1), reject=True))
     become_follower(s, s.term, NOBODY)
-    s.transfer_term, s.goal = Term(0), UNHEARD
+    s.transfer_term, s.catch_up_index = Term(0), GOAL_UNKNOWN
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:
@@ -146,7 +146,7 @@ def start_election(s: State, *, transfer: bool = False) -> None:
     s.votes = {s.id: True}
     s.elapsed = 0
     # If a sync takes longer than a timeout, no election would ever succeed unless timeouts grow.
-    s.timeout = random_timeout(s) << min(s.failures, FAILURES_MAX)
+    s.timeout = random_timeout(s) << min(s.failures, TIMEOUT_DOUBLINGS_MAX)
     s.failures += 1
     if joint_vote(s.membership, s.votes) == Vote.WON:
         become_leader(s)
@@ -170,17 +170,17 @@ def start_election(s: State, *, transfer: bool = False) -> None:
 def on_pre_vote(s: State, m: Message) -> None:
     """Answers a pre-vote request. A grant carries the requested term, and a refusal carries this replica's
     own term."""
-    free = m.term > s.term or s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)
-    granted = free and _up_to_date(s, m)
+    can_vote = m.term > s.term or s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)
+    granted = can_vote and _check_log_up_to_date(s, m)
     if not granted and s.id not in s.voters:
-        _tell_removal(s, m)
+        _refuse_as_non_voter(s, m)
         return
     s.messages.append(
         Message(MessageKind.PRE_VOTE_REPLY, s.id, m.sender, m.term if granted else s.term, reject=not granted)
     )
 
 
-def _tell_removal(s: State, m: Message) -> None:
+def _refuse_as_non_voter(s: State, m: Message) -> None:
     """Refuses the pre-vote request ``m`` when this replica is no longer a voter, and adds the index and term
     of a committed entry to the reply.
 
@@ -206,7 +206,9 @@ def on_vote(s: State, m: Message) -> None:
     """Handles a vote request. A replica votes once per term, for a candidate whose log is at least as
     complete as its own. A learner also votes when asked, because the candidate may learn of the learner's
     promotion before the learner does."""
-    granted = (s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)) and _up_to_date(s, m)
+    granted = (s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)) and _check_log_up_to_date(
+        s, m
+    )
     if granted:
         if s.role == Role.PRE_CANDIDATE:
             become_follower(s, s.term, NOBODY)
@@ -216,7 +218,7 @@ def on_vote(s: State, m: Message) -> None:
     s.messages_after_sync.append(Message(MessageKind.VOTE_REPLY, s.id, m.sender, s.term, reject=not granted))
 
 
-def _up_to_date(s: State, m: Message) -> bool:
+def _check_log_up_to_date(s: State, m: Message) -> bool:
     """Returns whether the candidate's log is at least as complete as this replica's log (thesis, section
     3.6.1). If not, also sets ``is_ahead``."""
     if (m.log_term, m.index) >= (s.log.last_term, s.log.last):
@@ -227,8 +229,8 @@ def _up_to_date(s: State, m: Message) -> bool:
 
 def on_pre_vote_reply(s: State, m: Message) -> None:
     """Starts an election once a quorum would vote for this replica."""
-    # A voter that was removed includes a committed entry in its refusal (see ``_tell_removal``). If the term
-    # matches, this log has the same entry, so it is committed.
+    # A voter that was removed includes a committed entry in its refusal (see ``_refuse_as_non_voter``). If
+    # the term matches, this log has the same entry, so it is committed.
     if m.commit > s.commit and s.log.term(m.commit) == m.log_term:
         s.commit = m.commit
     if s.role != Role.PRE_CANDIDATE or not (m.reject or m.term == s.term + 1):
@@ -294,11 +296,11 @@ def accept_term(s: State, m: Message) -> bool:
             forget_leader(s)
         return False
     if m.term < s.term:
-        _answer_stale(s, m)
+        _reply_to_stale_term(s, m)
         return False
-    if kind in (MessageKind.PRE_VOTE, MessageKind.VOTE) and hears_leader(s) and not m.context:
+    if kind in (MessageKind.PRE_VOTE, MessageKind.VOTE) and has_recent_leader(s) and not m.context:
         if m.sender != s.leader:
-            member_woke(s, m.sender)
+            on_member_woke(s, m.sender)
             return False
         s.leader = NOBODY  # A leader that asks for votes has stepped down.
     if kind == MessageKind.PRE_VOTE or (kind == MessageKind.PRE_VOTE_REPLY and not m.reject):
@@ -307,7 +309,7 @@ def accept_term(s: State, m: Message) -> bool:
     return True
 
 
-def _answer_stale(s: State, m: Message) -> None:
+def _reply_to_stale_term(s: State, m: Message) -> None:
     """Tells a leader or candidate of an older term about the current term. Otherwise a replica that was cut
     off in a later term could never rejoin, since PreVote keeps it from disturbing the others."""
     if m.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT):

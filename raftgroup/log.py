@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.raftgroup.types import Entry, Index, InvariantViolation, LogReader, Term
 
-ENTRY_BYTES: Final = 64
+ENTRY_OVERHEAD_BYTES: Final = 64
 """The overhead that all size limits add to the size of each entry's data."""
 _OBJECT_BYTES: Final = 100
 """The approximate memory of an entry's Python objects, in addition to ``2 * ENTRY_BYTES``."""
@@ -68,7 +68,7 @@ class Log:
     def append(self, entry: Entry) -> None:
         """Appends an entry that is known to follow the last one."""
         self._tail.append(entry)
-        self._tail_bytes += len(entry.data) + ENTRY_BYTES
+        self._tail_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         self.last = entry.index
         self.last_term = entry.term
 
@@ -82,7 +82,7 @@ class Log:
                 raise InvariantViolation(f"entry {entry} after {self.last_term}/{self.last}")
             expected += 1
             term = entry.term
-            size += len(entry.data) + ENTRY_BYTES
+            size += len(entry.data) + ENTRY_OVERHEAD_BYTES
         self._tail.extend(entries)
         self._tail_bytes += size
         self.last = entries[-1].index
@@ -91,11 +91,11 @@ class Log:
     def truncate(self, index: Index) -> None:
         """Removes all entries from ``index`` on, where the caller has found a conflict above the commit
         index."""
-        keep = index - self.offset
-        if keep >= 0:
-            for entry in self._tail[keep:]:
-                self._tail_bytes -= len(entry.data) + ENTRY_BYTES
-            del self._tail[keep:]
+        keep_count = index - self.offset
+        if keep_count >= 0:
+            for entry in self._tail[keep_count:]:
+                self._tail_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
+            del self._tail[keep_count:]
         else:
             self._tail.clear()
             self._tail_bytes = 0
@@ -123,7 +123,7 @@ class Log:
             return (tail[start],)
         size = 0
         while end < limit:
-            size += len(tail[end].data) + ENTRY_BYTES
+            size += len(tail[end].data) + ENTRY_OVERHEAD_BYTES
             if size > bytes_max and end > start:
                 break
             end += 1
@@ -156,23 +156,23 @@ class Log:
         Entries that the store has removed by compaction were committed.
         """
         tail = self._tail
-        drop, size = 0, self._tail_bytes
-        droppable = min(self.unwritten, until + 1) - self.offset
-        while drop < droppable and size > goal:
-            size -= len(tail[drop].data) + ENTRY_BYTES
-            drop += 1
-        if not drop or self.keeps_tail:
+        drop_count, size = 0, self._tail_bytes
+        droppable_count = min(self.unwritten, until + 1) - self.offset
+        while drop_count < droppable_count and size > goal:
+            size -= len(tail[drop_count].data) + ENTRY_OVERHEAD_BYTES
+            drop_count += 1
+        if not drop_count or self.keeps_tail:
             return
-        last, reader = tail[drop - 1], self._reader
+        last, reader = tail[drop_count - 1], self._reader
         if reader.last_index() < last.index:
             return
         if last.index >= reader.first_index() - 1 and reader.term(last.index) != last.term:
             return
-        del tail[:drop]
+        del tail[:drop_count]
         self._tail_bytes = size
-        self.offset = Index(self.offset + drop)
+        self.offset = Index(self.offset + drop_count)
 
-    def last_not_above(self, term: Term, index: Index, floor: Index) -> Index:
+    def find_last_with_term_at_most(self, term: Term, index: Index, floor: Index) -> Index:
         """Returns the last index between ``floor`` and ``index`` whose entry's term is at most ``term``, or
         ``floor`` if there is none.
 

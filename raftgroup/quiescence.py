@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from quorate.raftgroup.ordering import hears_leader
+from quorate.raftgroup.ordering import has_recent_leader
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.state import State
 from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
@@ -31,7 +31,7 @@ def may_follower_quiesce(s: State) -> bool:
         and s.quiesce_offer == s.log.last
         and s.commit == s.log.last
         and s.role == Role.FOLLOWER
-        and hears_leader(s)
+        and has_recent_leader(s)
     )
 
 
@@ -49,7 +49,7 @@ def may_leader_quiesce(s: State, missing: Collection[ReplicaId]) -> bool:
     return joint_index([int(p is s.own or p.id not in missing) for p in s.incoming], []) > 0
 
 
-def member_woke(s: State, member: ReplicaId) -> None:
+def on_member_woke(s: State, member: ReplicaId) -> None:
     """On a leader: records that a member is not quiesced, because it has asked for votes."""
     p = s.progress.get(member)
     if p is not None:

@@ -20,11 +20,11 @@ class Vote:
     LOST: Final = 2
 
 
-def majority_index(reached: list[int]) -> int:
-    """Returns the highest value, such as a log index, that a majority of the voters has reached. ``reached``
+def majority_index(values: list[int]) -> int:
+    """Returns the highest value, such as a log index, that a majority of the voters has reached. ``values``
     has each voter's value, and must not be empty. This function sorts it in place."""
-    reached.sort()
-    return reached[(len(reached) - 1) >> 1]
+    values.sort()
+    return values[(len(values) - 1) >> 1]
 
 
 def joint_index(incoming: list[int], outgoing: list[int]) -> int:

@@ -34,18 +34,18 @@ class State(CommonState):
         "heartbeat_elapsed",
         "incoming",
         "is_ahead",
-        "last_change",
+        "last_membership_index",
         "may_need_snapshot",
-        "members_told",
+        "membership_notice_index",
         "outgoing",
         "own",
-        "own_first",
         "peers",
         "pending_membership",
         "prevotes",
         "progress",
         "quick_prevotes",
         "quiesce_offer",
+        "term_first_index",
         "transfer_term",
         "votes",
     )
@@ -64,7 +64,7 @@ class State(CommonState):
         super().__init__(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
-        self.last_change = self.log.last
+        self.last_membership_index = self.log.last
         """An upper bound on the index of the last change of membership that was handed over for writing."""
 
         # Elections.
@@ -95,7 +95,7 @@ class State(CommonState):
 
         # Leading.
         self.heartbeat_elapsed = 0
-        self.own_first = Index(0)
+        self.term_first_index = Index(0)
         """The index of the first entry of this leader's term. The leader advances ``commit`` only to indexes
         ``>= own_first``, and confirms reads only once ``commit >= own_first``."""
         self.progress: dict[ReplicaId, Progress] = {}
@@ -110,7 +110,7 @@ class State(CommonState):
         self.pending_membership = Index(0)
         """The leader accepts a change of membership only if ``applied >= pending_membership``. So at most one
         change is in progress at a time."""
-        self.members_told = Index(0)
+        self.membership_notice_index = Index(0)
         """The first entry appended after the current membership took effect. A member that receives this
         entry also learns that the membership is committed."""
 
@@ -164,9 +164,9 @@ def install_members(s: State, *, heard: bool = False) -> None:
         membership.incoming + membership.outgoing + membership.learners + membership.learners_next
     )
     previous = s.progress
-    following = s.log.last if heard else Index(s.log.last + 1)
-    s.progress = {member: previous.get(member) or Progress(member, following, heard) for member in members}
-    s.own = s.progress.get(s.id) or Progress(s.id, following, True)
+    next_index = s.log.last if heard else Index(s.log.last + 1)
+    s.progress = {member: previous.get(member) or Progress(member, next_index, heard) for member in members}
+    s.own = s.progress.get(s.id) or Progress(s.id, next_index, True)
     s.own.active = True
     s.peers = tuple(p for p in s.progress.values() if p.id != s.id)
     s.incoming = tuple(s.progress[member] for member in membership.incoming)

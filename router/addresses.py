@@ -13,15 +13,15 @@ from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import check_namespace
 from quorate.router.tls.certificates import Tls
 
-VARIABLE: Final = "QUORATE_URL"
+URL_ENV_VAR: Final = "QUORATE_URL"
 """The environment variable with the default URL."""
-PORT: Final = 7400
+DEFAULT_PORT: Final = 7400
 """The default port."""
 ADDRESSES_MAX: Final = 64
 ANY_IPV6: Final = ipaddress.IPv6Address("::")
 """The IPv6 wildcard address. A server that binds to it listens on all addresses of the host."""
-_FILES: Final = ("ca", "cert", "key")
-_OPTIONS: Final = (*_FILES, "token_file")
+_TLS_FILE_OPTIONS: Final = ("ca", "cert", "key")
+_OPTIONS: Final = (*_TLS_FILE_OPTIONS, "token_file")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,21 +48,23 @@ def parse_url(url: str) -> ClusterUrl:
         raise ValueError(f"the URL must begin with quorate://: {url!r}")
     if parts.path.startswith("#"):
         raise ValueError(f"the URL must not have '#' after its addresses: {url!r}")
-    options = _options(url, parts.query)
-    _, at, hosts = parts.netloc.rpartition("@")
-    if at or "token_file" in options:
-        what = "a user or a password" if at else "the option 'token_file'"
-        raise ValueError(f"a URL cannot have {what}: pass token=, or set QUORATE_TOKEN or QUORATE_TOKEN_FILE")
+    options = _parse_options(url, parts.query)
+    _, at_sign, hosts = parts.netloc.rpartition("@")
+    if at_sign or "token_file" in options:
+        forbidden_part = "a user or a password" if at_sign else "the option 'token_file'"
+        raise ValueError(
+            f"a URL cannot have {forbidden_part}: pass token=, or set QUORATE_TOKEN or QUORATE_TOKEN_FILE"
+        )
     if options and parts.scheme == "quorate":
         raise ValueError(f"the option {min(options)!r} needs TLS: begin the URL with quorates://")
-    addresses = tuple(dict.fromkeys(_address(url, host) for host in hosts.split(",")))
+    addresses = tuple(dict.fromkeys(_parse_address(url, host) for host in hosts.split(",")))
     if len(addresses) > ADDRESSES_MAX:
         raise ValueError(f"the URL names {len(addresses)} addresses; at most {ADDRESSES_MAX} are taken")
-    tls = Tls(*map(options.get, _FILES)) if parts.scheme == "quorates" else None
-    return ClusterUrl(addresses, _namespace(parts.path), tls)
+    tls = Tls(*map(options.get, _TLS_FILE_OPTIONS)) if parts.scheme == "quorates" else None
+    return ClusterUrl(addresses, _parse_namespace(parts.path), tls)
 
 
-def _options(url: str, query: str) -> dict[str, str]:
+def _parse_options(url: str, query: str) -> dict[str, str]:
     if not query:
         return {}
     try:
@@ -71,14 +73,14 @@ def _options(url: str, query: str) -> dict[str, str]:
         raise ValueError(f"the URL's options are not of the form ?name=value&…: {url!r}") from None
     for name, value in options.items():
         if name not in _OPTIONS:
-            known = ", ".join(_FILES)
-            raise ValueError(f"the URL has an unknown option {name!r}; known are {known}")
+            known_options = ", ".join(_TLS_FILE_OPTIONS)
+            raise ValueError(f"the URL has an unknown option {name!r}; known are {known_options}")
         if not value:
             raise ValueError(f"the URL's option {name!r} is empty: name a file, or leave the option out")
     return options
 
 
-def _address(url: str, host: str) -> str:
+def _parse_address(url: str, host: str) -> str:
     if not host:
         raise ValueError(f"the URL names no host, or an empty one: {url!r}")
     try:
@@ -93,13 +95,11 @@ def _address(url: str, host: str) -> str:
     try:
         name.encode("idna")
     except UnicodeError:
-        raise ValueError(
-            f"{name!r} is not a host name: each label must have 1 to 63 characters"
-        ) from None
-    return f"[{name}]:{port or PORT}" if ":" in name else f"{name}:{port or PORT}"
+        raise ValueError(f"{name!r} is not a host name: each label must have 1 to 63 characters") from None
+    return f"[{name}]:{port or DEFAULT_PORT}" if ":" in name else f"{name}:{port or DEFAULT_PORT}"
 
 
-def _namespace(path: str) -> str:
+def _parse_namespace(path: str) -> str:
     """Returns the namespace in a URL's path: the whole path, without a slash at either end. The Go and Java
     clients parse it in the same way."""
     try:
@@ -116,7 +116,7 @@ def split_address(address: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
-def numeric_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def parse_ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """Parses ``host`` as an IP address. Returns None if it is a host name. Accepts all spellings that the
     system accepts, which are more than :mod:`ipaddress` knows: ``0`` is 0.0.0.0 and ``127.1`` is 127.0.0.1.
     An IPv4 address within IPv6, such as ``::ffff:10.0.0.1``, becomes IPv4."""
@@ -129,12 +129,12 @@ def numeric_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
     return address.ipv4_mapped or address
 
 
-def counted_host(host: str) -> str:
+def connection_count_key(host: str) -> str:
     """Returns the key under which connections from ``host`` are counted. A host usually has a whole /64
     network of IPv6 addresses, so all addresses in such a network share one key."""
     if ":" not in host:
         return host
-    address = numeric_address(host.partition("%")[0])
+    address = parse_ip_address(host.partition("%")[0])
     if not isinstance(address, ipaddress.IPv6Address):
         return host if address is None else str(address)
     return str(ipaddress.IPv6Network((address, 64), strict=False))

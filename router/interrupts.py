@@ -9,32 +9,32 @@ import sys
 from types import FunctionType
 from typing import Final, TypeVar
 
-from quorate.primitives.handles.handle import announce_kinds
+from quorate.primitives.handles.handle import observe_subclasses
 
 C = TypeVar("C", bound=type)
 
-_waiting: Final[list[FunctionType]] = []
+_unprotected_functions: Final[list[FunctionType]] = []
 """The functions to protect from Ctrl-C once trio is imported. Programs on asyncio never import it."""
 
 
-def uninterrupted(kind: C) -> C:
+def uninterrupted(cls: C) -> C:
     """A class decorator: delays KeyboardInterrupt while a function of the class runs, until the main task's
     next checkpoint. This keeps state changes atomic. Functions that the class's methods await are protected
     too, but their callers are not."""
-    _waiting.extend(member for member in vars(kind).values() if isinstance(member, FunctionType))
+    _unprotected_functions.extend(member for member in vars(cls).values() if isinstance(member, FunctionType))
     if "trio" in sys.modules:
-        protect()
-    return kind
+        protect_pending_functions()
+    return cls
 
 
-def protect() -> None:
+def protect_pending_functions() -> None:
     """Protects the functions of all classes that were decorated before trio was imported. Modules that need
     trio call this when they are imported."""
     # Imported late: programs on asyncio never get here, and trio takes a third of a second to load.
     import trio
 
-    while _waiting:
-        trio.lowlevel.enable_ki_protection(_waiting.pop())
+    while _unprotected_functions:
+        trio.lowlevel.enable_ki_protection(_unprotected_functions.pop())
 
 
-announce_kinds(uninterrupted)
+observe_subclasses(uninterrupted)

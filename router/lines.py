@@ -12,9 +12,9 @@ NOTICE: Final = 5
 INFO: Final = 6
 DEBUG: Final = 7
 
-_PIECE_BYTES: Final = 4096
+_CHUNK_BYTES: Final = 4096
 """The number of bytes that a writable pipe accepts without blocking."""
-_unfinished: Final[set[int]] = set()
+_partial_line_descriptors: Final[set[int]] = set()
 """Descriptors whose last line was only written in part."""
 
 
@@ -24,8 +24,8 @@ def is_journal(descriptor: int) -> bool:
     journal = os.environ.get("JOURNAL_STREAM")
     if not journal:
         return False
-    found = os.fstat(descriptor)
-    return journal == f"{found.st_dev}:{found.st_ino}"
+    stat = os.fstat(descriptor)
+    return journal == f"{stat.st_dev}:{stat.st_ino}"
 
 
 def write_line(stream: Any, line: str, priority: int = INFO) -> None:
@@ -46,12 +46,12 @@ def write_line(stream: Any, line: str, priority: int = INFO) -> None:
         # writes.
         poll = select.poll()
         poll.register(descriptor, select.POLLOUT)
-        mark = f"<{priority}>" if priority != INFO and is_journal(descriptor) else ""
-        left = f"{mark}{line}\n".encode(errors="backslashreplace")
-        if descriptor in _unfinished:
-            left = b"\n" + left
-        while left and poll.poll(0):
-            left = left[os.write(descriptor, left[:_PIECE_BYTES]) :]
-            (_unfinished.add if left else _unfinished.discard)(descriptor)
+        priority_prefix = f"<{priority}>" if priority != INFO and is_journal(descriptor) else ""
+        unwritten = f"{priority_prefix}{line}\n".encode(errors="backslashreplace")
+        if descriptor in _partial_line_descriptors:
+            unwritten = b"\n" + unwritten
+        while unwritten and poll.poll(0):
+            unwritten = unwritten[os.write(descriptor, unwritten[:_CHUNK_BYTES]) :]
+            (_partial_line_descriptors.add if unwritten else _partial_line_descriptors.discard)(descriptor)
     except (OSError, ValueError):
         return  # There is nowhere to report it.

@@ -20,16 +20,16 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId
 
-STEPS_A_SLOT: Final = 16
+SEARCH_STEPS_PER_SLOT: Final = 16
 """The search for evenly spaced slots to move gives up after this many steps per slot in the table."""
 
 
-def quotas(groups: Iterable[GroupId], slots: int, owned: dict[GroupId, int]) -> dict[GroupId, int]:
+def compute_quotas(groups: Iterable[GroupId], slots: int, owned: dict[GroupId, int]) -> dict[GroupId, int]:
     """Returns how many slots each group should own; the sum is ``slots``. If the quotas cannot be equal, the
     groups that now own the most slots get one more, so that fewer slots move."""
     order = sorted(groups, key=lambda group: (-owned.get(group, 0), group))
     share, rest = divmod(slots, len(order))
-    return {group: share + (at < rest) for at, group in enumerate(order)}
+    return {group: share + (rank < rest) for rank, group in enumerate(order)}
 
 
 def rebalance(table: Sequence[int | None], groups: Iterable[GroupId]) -> list[GroupId]:
@@ -48,56 +48,56 @@ def rebalance(table: Sequence[int | None], groups: Iterable[GroupId]) -> list[Gr
     for owner in table:
         if owner is not None and owner in owned:
             owned[GroupId(owner)] += 1
-    quota = quotas(members, len(table), owned)
+    quota = compute_quotas(members, len(table), owned)
     surplus = {group: owned[group] - quota[group] for group in members}
-    turns = _turns({group: -count for group, count in surplus.items()})
-    owners = [GroupId(owner) if owner is not None and owner in owned else next(turns) for owner in table]
+    takers = _round_robin({group: -count for group, count in surplus.items()})
+    owners = [GroupId(owner) if owner is not None and owner in owned else next(takers) for owner in table]
     if max(surplus.values()) > 0:
-        for at in _scattered(owners, surplus) or _thinned(owners, surplus):
-            owners[at] = next(turns)
+        for slot in _pick_around_ring(owners, surplus) or _pick_within_groups(owners, surplus):
+            owners[slot] = next(takers)
     return owners
 
 
-def _scattered(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
+def _pick_around_ring(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
     """Returns the slots that groups above their quota give away, evenly spaced around the ring. Returns an
     empty list if the search takes too many steps, which happens when a group's slots are adjacent."""
     moves = sum(count for count in surplus.values() if count > 0)
-    given = dict.fromkeys(surplus, 0)
+    given_counts = dict.fromkeys(surplus, 0)
     free = [True] * len(owners)
-    found: list[int] = []
-    steps = STEPS_A_SLOT * len(owners)
+    picked_slots: list[int] = []
+    steps_left = SEARCH_STEPS_PER_SLOT * len(owners)
     for number in range(moves):
-        at = number * len(owners) // moves
-        while not free[at] or given[owners[at]] * moves >= surplus[owners[at]] * (number + 1):
+        slot = number * len(owners) // moves
+        while not free[slot] or given_counts[owners[slot]] * moves >= surplus[owners[slot]] * (number + 1):
             # Skip the slot if it is taken, or if its group has already given its share so far.
-            at = (at + 1) % len(owners)
-            steps -= 1
-            if steps < 0:
+            slot = (slot + 1) % len(owners)
+            steps_left -= 1
+            if steps_left < 0:
                 return []
-        given[owners[at]] += 1
-        free[at] = False
-        found.append(at)
-    return found
+        given_counts[owners[slot]] += 1
+        free[slot] = False
+        picked_slots.append(slot)
+    return picked_slots
 
 
-def _thinned(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
+def _pick_within_groups(owners: Sequence[GroupId], surplus: dict[GroupId, int]) -> list[int]:
     """Returns the slots that groups above their quota give away, evenly spaced among each group's own slots.
     This is the fallback that works for any table."""
     owned: dict[GroupId, int] = {}
     for owner in owners:
         owned[owner] = owned.get(owner, 0) + 1
-    passed = dict.fromkeys(owned, 0)
-    found: list[int] = []
-    for at, owner in enumerate(owners):
+    seen_counts = dict.fromkeys(owned, 0)
+    picked_slots: list[int] = []
+    for slot, owner in enumerate(owners):
         count = max(0, surplus[owner])
-        before = passed[owner]
-        passed[owner] += 1
+        before = seen_counts[owner]
+        seen_counts[owner] += 1
         if before * count // owned[owner] < (before + 1) * count // owned[owner]:
-            found.append(at)
-    return found
+            picked_slots.append(slot)
+    return picked_slots
 
 
-def _turns(lacking: dict[GroupId, int]) -> Iterator[GroupId]:
+def _round_robin(lacking: dict[GroupId, int]) -> Iterator[GroupId]:
     """Yields the groups that lack slots, round-robin. Each yield lowers that group's count in ``lacking`` by
     one."""
     takers = [group for group, count in lacking.items() if count > 0]

@@ -26,7 +26,7 @@ MAP_BYTES_MAX: Final = 8 << 20
 """The largest accepted size of a decompressed map."""
 _HEADER: Final = struct.Struct(">Q16sHIIII")
 _LENGTH: Final = struct.Struct(">I")
-_LITTLE: Final = sys.byteorder == "little"
+_IS_LITTLE_ENDIAN: Final = sys.byteorder == "little"
 
 
 class NodeInfo(NamedTuple):
@@ -87,15 +87,15 @@ class ShardMap:
         """The slots that the group owns, ascending. Checks every slot."""
         return [slot for slot, owner in enumerate(self.owners) if owner == group]
 
-    def moved_slots(self, later: ShardMap) -> frozenset[int]:
-        """Returns the slots that have moved between this map and ``later``, including slots that have moved
-        away and back."""
-        if self.epochs == later.epochs and self.owners == later.owners:
+    def moved_slots(self, later_map: ShardMap) -> frozenset[int]:
+        """Returns the slots that have moved between this map and ``later_map``, including slots that have
+        moved away and back."""
+        if self.epochs == later_map.epochs and self.owners == later_map.owners:
             return frozenset()
         return frozenset(
             slot
             for slot in range(SLOTS)
-            if self.epochs[slot] != later.epochs[slot] or self.owners[slot] != later.owners[slot]
+            if self.epochs[slot] != later_map.epochs[slot] or self.owners[slot] != later_map.owners[slot]
         )
 
     def with_leaders(self, leaders: Mapping[GroupId, NodeId]) -> ShardMap:
@@ -114,7 +114,7 @@ class ShardMap:
     def encode(self) -> bytes:
         """Encodes the map with its leaders. Within one process, equal maps give equal bytes."""
         nodes = [pack(list(self.nodes[node])) for node in sorted(self.nodes)]
-        groups = [part for group in sorted(self.groups) for part in _flat(self.groups[group])]
+        groups = [part for group in sorted(self.groups) for part in _flatten_group(self.groups[group])]
         leaders = [part for group in sorted(self.leaders) for part in (group, self.leaders[group])]
         parts = [
             _HEADER.pack(
@@ -124,8 +124,8 @@ class ShardMap:
         ]
         for node in nodes:
             parts += (_LENGTH.pack(len(node)), node)
-        parts += (_array("Q", groups), _array("Q", leaders))
-        parts += (_array("I", self.owners), _array("I", self.epochs))
+        parts += (_pack_numbers("Q", groups), _pack_numbers("Q", leaders))
+        parts += (_pack_numbers("I", self.owners), _pack_numbers("I", self.epochs))
         return bytes((FORMAT,)) + zlib.compress(b"".join(parts), 1)
 
     @classmethod
@@ -134,7 +134,7 @@ class ShardMap:
         if not data or data[0] != FORMAT:
             raise ProtocolError("a shard map of an unknown format")
         try:
-            return _read(cls, _inflate(data))
+            return _parse_map(cls, _inflate(data))
         except (struct.error, zlib.error, ValueError, TypeError, TooLarge) as error:
             raise ProtocolError(f"not a shard map: {error}") from error
 
@@ -160,71 +160,76 @@ class ShardMap:
         return f"<ShardMap {self.version}: {len(self.nodes)} nodes, {len(self.groups)} groups>"
 
 
-def _flat(group: GroupInfo) -> list[int]:
+def _flatten_group(group: GroupInfo) -> list[int]:
     return [group.id, len(group.replicas), *(part for replica in group.replicas for part in replica)]
 
 
-def _array(kind: str, numbers: Iterable[int]) -> bytes:
-    packed = array(kind, numbers)
-    if _LITTLE:
+def _pack_numbers(typecode: str, numbers: Iterable[int]) -> bytes:
+    packed = array(typecode, numbers)
+    if _IS_LITTLE_ENDIAN:
         packed.byteswap()
     return packed.tobytes()
 
 
 def _inflate(data: bytes) -> bytes:
     unpacker = zlib.decompressobj()
-    plain = unpacker.decompress(memoryview(data)[1:], MAP_BYTES_MAX)
+    decompressed = unpacker.decompress(memoryview(data)[1:], MAP_BYTES_MAX)
     if unpacker.unconsumed_tail:
         raise ValueError(f"more than {MAP_BYTES_MAX} bytes")
     if not unpacker.eof or unpacker.unused_data:
         raise ValueError("cut short, or followed by more")
-    return plain
+    return decompressed
 
 
-def _read(cls: type[ShardMap], plain: bytes) -> ShardMap:
-    version, cluster_id, salt_bytes, node_count, group_count, leader_count, slots = _HEADER.unpack_from(plain)
-    at = _HEADER.size + salt_bytes
-    salt = plain[_HEADER.size : at]
+def _parse_map(cls: type[ShardMap], decompressed: bytes) -> ShardMap:
+    version, cluster_id, salt_bytes, node_count, group_count, leader_count, slots = _HEADER.unpack_from(
+        decompressed
+    )
+    offset = _HEADER.size + salt_bytes
+    salt = decompressed[_HEADER.size : offset]
     nodes: dict[NodeId, NodeInfo] = {}
     for _ in range(node_count):
-        (size,) = _LENGTH.unpack_from(plain, at)
-        at += 4
-        node = _node(unpack(plain[at : at + size]))
+        (size,) = _LENGTH.unpack_from(decompressed, offset)
+        offset += 4
+        node = _parse_node(unpack(decompressed[offset : offset + size]))
         nodes[node.id] = node
-        at += size
-    if len(plain) - at != 8 * (group_count + leader_count) + 8 * slots:
+        offset += size
+    if len(decompressed) - offset != 8 * (group_count + leader_count) + 8 * slots:
         raise ValueError("of another length than its header says")
-    groups = _groups(_numbers("Q", plain[at : at + 8 * group_count]))
-    at += 8 * group_count
-    pairs = _numbers("Q", plain[at : at + 8 * leader_count])
-    at += 8 * leader_count
-    owners, epochs = _numbers("I", plain[at : at + 4 * slots]), _numbers("I", plain[at + 4 * slots :])
+    groups = _parse_groups(_unpack_numbers("Q", decompressed[offset : offset + 8 * group_count]))
+    offset += 8 * group_count
+    pairs = _unpack_numbers("Q", decompressed[offset : offset + 8 * leader_count])
+    offset += 8 * leader_count
+    owners, epochs = (
+        _unpack_numbers("I", decompressed[offset : offset + 4 * slots]),
+        _unpack_numbers("I", decompressed[offset + 4 * slots :]),
+    )
     leaders = {GroupId(group): NodeId(node) for group, node in zip(pairs[0::2], pairs[1::2], strict=True)}
     return cls(version, cluster_id, salt, nodes, groups, owners=owners, epochs=epochs, leaders=leaders)
 
 
-def _node(row: list[object]) -> NodeInfo:
+def _parse_node(row: list[object]) -> NodeInfo:
     if [type(part) for part in row] != [int, str, str, str, bytes]:
         raise ValueError("a node of another form")
     return NodeInfo(*row)  # type: ignore[arg-type]  # their types were compared above
 
 
-def _groups(numbers: Sequence[int]) -> dict[GroupId, GroupInfo]:
+def _parse_groups(numbers: Sequence[int]) -> dict[GroupId, GroupInfo]:
     groups: dict[GroupId, GroupInfo] = {}
-    at = 0
-    while at < len(numbers):
-        if at + 2 > len(numbers) or at + 2 + 2 * numbers[at + 1] > len(numbers):
+    index = 0
+    while index < len(numbers):
+        if index + 2 > len(numbers) or index + 2 + 2 * numbers[index + 1] > len(numbers):
             raise ValueError("a group cut short")
-        group, end = GroupId(numbers[at]), at + 2 + 2 * numbers[at + 1]
-        pairs = zip(numbers[at + 2 : end : 2], numbers[at + 3 : end : 2], strict=True)
+        group, end = GroupId(numbers[index]), index + 2 + 2 * numbers[index + 1]
+        pairs = zip(numbers[index + 2 : end : 2], numbers[index + 3 : end : 2], strict=True)
         groups[group] = GroupInfo(group, tuple((replica, NodeId(node)) for replica, node in pairs))
-        at = end
+        index = end
     return groups
 
 
-def _numbers(kind: str, data: bytes) -> array[int]:
-    numbers = array(kind)
+def _unpack_numbers(typecode: str, data: bytes) -> array[int]:
+    numbers = array(typecode)
     numbers.frombytes(data)
-    if _LITTLE:
+    if _IS_LITTLE_ENDIAN:
         numbers.byteswap()
     return numbers

@@ -42,8 +42,8 @@ def slot_of_partition(salt: bytes, primitive: PrimitiveId, partition: int) -> Sl
     """The slot of a partition. The primitive's id, 10 bytes, is the routing key of the first partition. The
     other partitions follow in consecutive slots, because consecutive slots belong to as many groups as
     possible (:mod:`router.ring`)."""
-    first = _hash(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
-    return SlotId((first + partition) % SLOTS)
+    first_hash = _hash(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
+    return SlotId((first_hash + partition) % SLOTS)
 
 
 def locate(salt: bytes, primitive: PrimitiveId, partitions: int, key: bytes) -> tuple[SlotId, int]:
@@ -55,7 +55,9 @@ def locate(salt: bytes, primitive: PrimitiveId, partitions: int, key: bytes) -> 
     return slot_of_partition(salt, primitive, partition), partition
 
 
-def holds(salt: bytes, slot: int, primitive: PrimitiveId, partition: int, partitions: int) -> bool:
+def is_partition_in_slot(
+    salt: bytes, slot: int, primitive: PrimitiveId, partition: int, partitions: int
+) -> bool:
     """Whether ``partition`` exists in ``primitive`` and is stored in ``slot``. ``partitions`` is the
     primitive's number of partitions, or 0 if it is not partitioned."""
     if not partitions:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.primitives.errors import PermissionDenied
-from quorate.router.addresses import numeric_address, split_address
+from quorate.router.addresses import parse_ip_address, split_address
 from quorate.router.session.denials import FinalDenial
 from quorate.router.small_files import decode_text, read_small
 
@@ -30,11 +30,11 @@ PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 """The variable that permits sending a token without TLS to another host."""
 TOKEN_BYTES_MAX: Final = 200
 _BEARER: Final = b"bearer "
-HEAD: Final = "quorate"
-_MARK: Final = b"sha"
+TOKEN_PREFIX: Final = "quorate"
+_FINGERPRINT_PREFIX: Final = b"sha"
 _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
-"""Matches a fingerprint that serves as the salt of a stored hash: ``_MARK`` and 30 bytes, in base64. Older
-releases used random salts of 16 bytes."""
+"""Matches a fingerprint that serves as the salt of a stored hash: ``_FINGERPRINT_PREFIX`` and 30 bytes, in
+base64. Older releases used random salts of 16 bytes."""
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """Matches a token from ``quorate token create``, whole or truncated."""
 _PASSWORD: Final = re.compile(
@@ -48,12 +48,12 @@ parameters. The whole URL matches, since any part of a misspelt URL may be the p
 The example URLs in our own messages do not match."""
 
 
-def without_secrets(text: str) -> str:
+def redact_secrets(text: str) -> str:
     """Redacts ``text`` for a log: keeps only the id of each token, and removes database passwords."""
-    return _SECRET.sub("\\1…", without_passwords(text))
+    return _SECRET.sub("\\1…", redact_passwords(text))
 
 
-def without_passwords(text: str) -> str:
+def redact_passwords(text: str) -> str:
     """Removes database URLs and passwords from ``text``. A user may have typed such a URL into any
     argument."""
     return _PASSWORD.sub("\\1\\2…", text)
@@ -63,33 +63,35 @@ def split_token(token: str) -> tuple[str, str]:
     """Returns the id and the secret of a token; both are empty if ``token`` is malformed."""
     head, _, rest = token.partition("_")
     id, _, secret = rest.partition("_")
-    return (id, secret) if head == HEAD and id and secret and len(token) <= TOKEN_BYTES_MAX else ("", "")
+    return (
+        (id, secret) if head == TOKEN_PREFIX and id and secret and len(token) <= TOKEN_BYTES_MAX else ("", "")
+    )
 
 
 def fingerprint_of(secret: str) -> bytes:
     """A fast hash of a token's secret, which serves as the salt of the slow one."""
-    return _MARK + sha256(secret.encode()).digest()[:30]
+    return _FINGERPRINT_PREFIX + sha256(secret.encode()).digest()[:30]
 
 
-def fingerprint_in(stored: str) -> bytes:
+def extract_fingerprint(stored_hash: str) -> bytes:
     """Returns the fingerprint in a stored hash; empty if the hash's salt is not a fingerprint."""
-    found = _MARKED_SALT.search(stored)
-    return b"" if found is None else b64decode(found.group().strip("$"))
+    match = _MARKED_SALT.search(stored_hash)
+    return b"" if match is None else b64decode(match.group().strip("$"))
 
 
 class TokenSource:
     """Supplies a client's token: either a fixed string, or the content of a file that is read again for each
     connection. A file that is not regular, such as a pipe, is read only once."""
 
-    __slots__ = ("_allows_plaintext", "_has_tls", "_once", "_token")
+    __slots__ = ("_allows_plaintext", "_has_tls", "_piped_token", "_token")
 
     def __init__(self, token: str | Path, *, has_tls: bool, allows_plaintext: bool) -> None:
         """Raises ValueError if ``token`` is not a token, or is a file that holds none."""
         self._token: Final = token
         self._has_tls: Final = has_tls
         self._allows_plaintext: Final = allows_plaintext
-        found = self._read(waits=True)
-        self._once: Final = found if isinstance(token, Path) and not token.is_file() else ""
+        token_text = self._read(waits=True)
+        self._piped_token: Final = token_text if isinstance(token, Path) and not token.is_file() else ""
         """The token that was read from a pipe; else empty."""
 
     @property
@@ -100,17 +102,17 @@ class TokenSource:
     def _read(self, *, waits: bool = False) -> str:
         token = self._token
         if isinstance(token, Path):
-            where = str(token)
+            source_name = str(token)
             try:
-                found = decode_text(read_small(where, waits=waits)).strip()
+                token_text = decode_text(read_small(source_name, waits=waits)).strip()
             except (OSError, UnicodeDecodeError) as error:
                 reason = (getattr(error, "strerror", None) or "not a text").lower()
-                raise ValueError(f"cannot read the token file {where}: {reason}") from error
+                raise ValueError(f"cannot read the token file {source_name}: {reason}") from error
         else:
-            where, found = "the text given", token.strip()
-        if not split_token(found)[0] or not found.isascii():
-            raise ValueError(f"{where} is no token: `quorate token create` makes one, quorate_…_…")
-        return found
+            source_name, token_text = "the text given", token.strip()
+        if not split_token(token_text)[0] or not token_text.isascii():
+            raise ValueError(f"{source_name} is no token: `quorate token create` makes one, quorate_…_…")
+        return token_text
 
     def check(self, address: str) -> None:
         """Raises :class:`PermissionDenied` if the token must not be sent to ``address``."""
@@ -132,8 +134,8 @@ class TokenSource:
     def token_for(self, address: str) -> str:
         """The token to send to a node. Raises :class:`PermissionDenied`."""
         self.check(address)
-        if self._once and isinstance(self._token, Path) and not self._token.is_file():
-            return self._once
+        if self._piped_token and isinstance(self._token, Path) and not self._token.is_file():
+            return self._piped_token
         try:
             return self._read()
         except ValueError as error:
@@ -146,8 +148,8 @@ def is_loopback(address: str) -> bool:
         host, _ = split_address(address)
     except ValueError:
         return False
-    number = numeric_address(host)
-    return host == "localhost" if number is None else number.is_loopback
+    ip_address = parse_ip_address(host)
+    return host == "localhost" if ip_address is None else ip_address.is_loopback
 
 
 def find_token(
@@ -155,25 +157,25 @@ def find_token(
 ) -> TokenSource | None:
     """Returns the source of a client's token: ``token`` if given, else the environment; None if neither has a
     token. A ``str`` is the token itself, and a path names a token file. Raises ValueError."""
-    found: str | Path | None = None
+    token_or_path: str | Path | None = None
     if isinstance(token, str):
-        found = token
+        token_or_path = token
     elif token is not None:
         # Absolute, because the program may later change its working directory.
-        found = Path(token).expanduser().absolute()
+        token_or_path = Path(token).expanduser().absolute()
     elif os.environ.get(TOKEN):
-        found = os.environ[TOKEN]
+        token_or_path = os.environ[TOKEN]
     elif os.environ.get(TOKEN_FILE):
-        found = Path(os.environ[TOKEN_FILE]).expanduser().absolute()
-    if found is None:
+        token_or_path = Path(os.environ[TOKEN_FILE]).expanduser().absolute()
+    if token_or_path is None:
         return None
     if allows_plaintext is None:
         allows_plaintext = os.environ.get(PLAINTEXT, "") not in ("", "0")
-    return TokenSource(found, has_tls=has_tls, allows_plaintext=allows_plaintext)
+    return TokenSource(token_or_path, has_tls=has_tls, allows_plaintext=allows_plaintext)
 
 
-def token_in(given: bytes) -> str:
+def token_from_header(header_value: bytes) -> str:
     """The token in the value of a header, which may begin with the scheme ``Bearer``."""
-    if given[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
-        given = given[len(_BEARER) :].lstrip(b" ")
-    return given.decode("latin-1")
+    if header_value[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
+        header_value = header_value[len(_BEARER) :].lstrip(b" ")
+    return header_value.decode("latin-1")

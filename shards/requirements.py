@@ -20,8 +20,8 @@ def require_rocksdb() -> None:
         ) from None
 
 
-def require_linux(what: str) -> None:
-    """Raises OSError unless the system is Linux. ``what`` names the feature that needs Linux, for the error
-    message."""
+def require_linux(feature: str) -> None:
+    """Raises OSError unless the system is Linux. ``feature`` names the feature that needs Linux, for the
+    error message."""
     if sys.platform != "linux":
-        raise OSError(f"{what} needs Linux, not {sys.platform}; run it on a Linux host or in a container")
+        raise OSError(f"{feature} needs Linux, not {sys.platform}; run it on a Linux host or in a container")

@@ -121,5 +121,5 @@ def run(node: Node, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
 def short_ranges() -> Iterator[None]:
     """Histories drop even two rows as a range, as tests with small histories need it."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorate.primitives.host.partitions.history.SWEPT_MIN", 2)
+        patch.setattr("quorate.primitives.host.partitions.history.RANGE_DELETE_ROWS_MIN", 2)
         yield

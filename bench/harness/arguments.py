@@ -23,8 +23,8 @@ def show(text: str) -> None:
 
 def option(parser: argparse.ArgumentParser, flag: str, text: str, **more: Any) -> None:
     """Adds an option to ``parser``, and appends the default value to its help text."""
-    shown = " (%(default)s)" if more.get("default") is not None else ""
-    parser.add_argument(flag, help=text + shown, **more)
+    default_note = " (%(default)s)" if more.get("default") is not None else ""
+    parser.add_argument(flag, help=text + default_note, **more)
 
 
 # --- Types for argparse. Each raises ArgumentTypeError ------------------------------------------------
@@ -33,39 +33,39 @@ def option(parser: argparse.ArgumentParser, flag: str, text: str, **more: Any) -
 def numbers(text: str) -> list[float]:
     """Parses a comma-separated list of positive numbers."""
     try:
-        found = [float(part) for part in text.split(",")]
+        values = [float(part) for part in text.split(",")]
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r}: expected numbers separated by commas") from None
-    if not all(0 < one <= NUMBER_MAX for one in found):
+    if not all(0 < one <= NUMBER_MAX for one in values):
         raise argparse.ArgumentTypeError(f"{text!r}: expected numbers above 0, at most {NUMBER_MAX:g}")
-    return found
+    return values
 
 
 def number(text: str) -> float:
     """Parses one positive number."""
-    found = numbers(text)
-    if len(found) != 1:
+    values = numbers(text)
+    if len(values) != 1:
         raise argparse.ArgumentTypeError(f"{text!r}: expected one number")
-    return found[0]
+    return values[0]
 
 
 def counts(text: str) -> list[int]:
     """Parses a comma-separated list of positive integers."""
     try:
-        found = [int(part) for part in text.split(",")]
+        values = [int(part) for part in text.split(",")]
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r}: expected whole numbers separated by commas") from None
-    if not all(one > 0 for one in found):
+    if not all(one > 0 for one in values):
         raise argparse.ArgumentTypeError(f"{text!r}: expected numbers above 0")
-    return found
+    return values
 
 
 def count(text: str) -> int:
     """Parses one positive integer."""
-    found = counts(text)
-    if len(found) != 1:
+    values = counts(text)
+    if len(values) != 1:
         raise argparse.ArgumentTypeError(f"{text!r}: expected a whole number")
-    return found[0]
+    return values[0]
 
 
 def seeds(text: str) -> range:
@@ -79,24 +79,24 @@ def seeds(text: str) -> range:
 def minutes(text: str) -> float:
     """Parses a positive number of minutes, up to one day."""
     try:
-        found = float(text)
+        value = float(text)
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number of minutes") from None
-    if not 0 < found <= 24 * 60:
+    if not 0 < value <= 24 * 60:
         raise argparse.ArgumentTypeError("the minutes must be above 0 and at most 1440")
-    return found
+    return value
 
 
-def listed(choices: Collection[str], what: str) -> Callable[[str], list[str]]:
+def make_list_parser(choices: Collection[str], what: str) -> Callable[[str], list[str]]:
     """Returns an argparse type that parses a comma-separated list of names from ``choices``."""
 
-    def names(text: str) -> list[str]:
+    def parse_names(text: str) -> list[str]:
         for name in text.split(","):
             if name not in choices:
                 raise argparse.ArgumentTypeError(f"unknown {what} {name!r}: one of {', '.join(choices)}")
         return text.split(",")
 
-    return names
+    return parse_names
 
 
 def directory(text: str) -> Path:

@@ -42,18 +42,18 @@ class BackgroundWriters:
     def __init__(self, url: str, callers: int = 4, pause_seconds: float = 0.02) -> None:
         """``pause_seconds`` is how long each caller sleeps between its writes."""
         context = get_context("spawn")
-        self._ours, self._theirs = context.Pipe()
-        arguments = (url, callers, pause_seconds, self._theirs)
+        self._parent_pipe, self._child_pipe = context.Pipe()
+        arguments = (url, callers, pause_seconds, self._child_pipe)
         self._process: Final = context.Process(target=_main, args=arguments, daemon=True)
 
     def __enter__(self) -> BackgroundWriters:
         self._process.start()
-        self._theirs.close()  # Otherwise a read would not get EOF when the child exits.
+        self._child_pipe.close()  # Otherwise a read would not get EOF when the child exits.
         self.take()  # The first answer comes when the callers have connected.
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._ours.close()
+        self._parent_pipe.close()
         self._process.join(END_SECONDS)
         if self._process.is_alive():
             self._process.kill()
@@ -62,8 +62,8 @@ class BackgroundWriters:
     def take(self) -> Latency:
         """Returns the latencies of the writes since the previous call, and resets them."""
         try:
-            self._ours.send(None)
-            return Latency(*self._ours.recv())
+            self._parent_pipe.send(None)
+            return Latency(*self._parent_pipe.recv())
         except (EOFError, OSError):
             raise RuntimeError("the callers of the small map have exited unexpectedly") from None
 
@@ -83,7 +83,7 @@ class _Callers:
     def __init__(self, callers: int, pause_seconds: float) -> None:
         self._callers: Final = callers
         self._pause_seconds: Final = pause_seconds
-        self._took = HdrHistogram(1, 60_000_000, 3)
+        self._histogram = HdrHistogram(1, 60_000_000, 3)
 
     async def run(self, url: str, pipe: Connection) -> None:
         """Runs the writers, and answers each request on ``pipe`` with their latencies, until its other end is
@@ -93,10 +93,10 @@ class _Callers:
             await entries.put("first", "x")
             for caller in range(self._callers):
                 nursery.start_soon(self._write, entries, caller)
-            while await trio.to_thread.run_sync(_is_asked, pipe):
-                took, self._took = self._took, HdrHistogram(1, 60_000_000, 3)
-                p50, p99 = (took.get_value_at_percentile(at) / 1000 for at in (50, 99))
-                pipe.send((took.get_total_count(), p50, p99, took.get_max_value() / 1000))
+            while await trio.to_thread.run_sync(_wait_for_request, pipe):
+                histogram, self._histogram = self._histogram, HdrHistogram(1, 60_000_000, 3)
+                p50, p99 = (histogram.get_value_at_percentile(percentile) / 1000 for percentile in (50, 99))
+                pipe.send((histogram.get_total_count(), p50, p99, histogram.get_max_value() / 1000))
             nursery.cancel_scope.cancel()
 
     async def _write(self, entries: Map, caller: int) -> None:
@@ -105,11 +105,11 @@ class _Callers:
             number += 1
             began = time.perf_counter()
             await entries.put(f"{caller}-{number % 100}", "x" * 128)
-            self._took.record_value(int((time.perf_counter() - began) * 1e6) + 1)
+            self._histogram.record_value(int((time.perf_counter() - began) * 1e6) + 1)
             await trio.sleep(self._pause_seconds)
 
 
-def _is_asked(pipe: Connection) -> bool:
+def _wait_for_request(pipe: Connection) -> bool:
     try:
         pipe.recv()
     except EOFError:

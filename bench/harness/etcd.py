@@ -11,24 +11,24 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.harness.launcher import find_program
-from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import (
     CountingServers,
     Servers,
     ask,
-    ask_text,
+    fetch_text,
     make_directory,
     node_names,
     said,
 )
 
-NATIVE: Final = Path(sys.prefix) / "peers"
+NATIVE_PEERS_DIR: Final = Path(sys.prefix) / "peers"
 """The directory in the virtual environment where ``make install-peers`` puts the Go and Java programs."""
 _SOURCES: Final = Path(__file__).parents[1] / "load" / "peers" / "native"
 GO_MODULE: Final = _SOURCES / "etcd" / "go.mod"
-MEMBER: Final = _SOURCES / "etcd-member"
+MEMBER_SOURCE_DIR: Final = _SOURCES / "etcd-member"
 """The source of a Go program that runs an etcd 3.6 server."""
-SYNCS: Final = re.compile(
+SYNC_METRICS: Final = re.compile(
     r"^etcd_disk_(?:wal_fsync|backend_commit)_duration_seconds_count (\S+)$", re.MULTILINE
 )
 QUOTA_BYTES: Final = 8 << 30
@@ -37,21 +37,23 @@ QUOTA_BYTES: Final = 8 << 30
 
 def find_etcd() -> str | None:
     """The path of etcd 3.6 if it is built, or else of the installed etcd."""
-    built = NATIVE / "etcd-member"
-    return str(built) if built.exists() else find_program("etcd")
+    built_path = NATIVE_PEERS_DIR / "etcd-member"
+    return str(built_path) if built_path.exists() else find_program("etcd")
 
 
 def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Servers:
     """Starts a cluster. Servers that are killed or stopped by a signal are restarted."""
     names = node_names(nodes)
-    ports = free_ports(2 * nodes)
-    clients, peers = ports[:nodes], ports[nodes:]
-    servers = CountingServers(directory, etcd_leads, etcd_syncs)
+    ports = find_free_ports(2 * nodes)
+    client_ports, peer_ports = ports[:nodes], ports[nodes:]
+    servers = CountingServers(directory, etcd_leads, fetch_etcd_syncs)
     for number, name in enumerate(names):
-        installed, *flags = command(names, clients, peers, number, make_directory(directory, name))
-        servers.start(name, [str(program or installed), *flags])
-    servers.addresses = [f"127.0.0.1:{port}" for port in clients]
-    servers.wait(lambda: all(map(etcd_serves, servers.addresses)))
+        default_program, *flags = command(
+            names, client_ports, peer_ports, number, make_directory(directory, name)
+        )
+        servers.start(name, [str(program or default_program), *flags])
+    servers.addresses = [f"127.0.0.1:{port}" for port in client_ports]
+    servers.wait(lambda: all(map(is_etcd_serving, servers.addresses)))
     servers.keep((-signal.SIGKILL, -signal.SIGTERM, 0))  # After SIGTERM, etcd 3.6 exits with 0 here.
     return servers
 
@@ -59,12 +61,14 @@ def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Serv
 def build_member() -> Path:
     """Builds the etcd 3.6 server in the directory of the load generators, unless it is up to date, and
     returns its path. Raises RuntimeError."""
-    go, program = find_program("go"), NATIVE / "etcd-member"
+    go, program = find_program("go"), NATIVE_PEERS_DIR / "etcd-member"
     if go is None:
         raise RuntimeError("etcd 3.6 is built with Go, which is not installed")
-    built = subprocess.run([go, "build", "-buildvcs=false", "-o", program, "."], cwd=MEMBER, check=False)
-    if built.returncode:
-        raise RuntimeError(f"`go build` failed in {MEMBER}")
+    build = subprocess.run(
+        [go, "build", "-buildvcs=false", "-o", program, "."], cwd=MEMBER_SOURCE_DIR, check=False
+    )
+    if build.returncode:
+        raise RuntimeError(f"`go build` failed in {MEMBER_SOURCE_DIR}")
     return program
 
 
@@ -100,7 +104,7 @@ def command(names: list[str], clients: list[int], peers: list[int], number: int,
     ]
 
 
-def etcd_serves(address: str) -> bool:
+def is_etcd_serving(address: str) -> bool:
     """Whether a server answers a linearizable read. Raises OSError."""
     return bool(ask(f"http://{address}/health").get("health") == "true")
 
@@ -111,16 +115,16 @@ def etcd_leads(address: str) -> bool:
     return bool(status["leader"] == status["header"]["member_id"])
 
 
-def etcd_syncs(address: str) -> int:
+def fetch_etcd_syncs(address: str) -> int:
     """Returns a server's number of log syncs plus database commits since it started. Raises OSError."""
-    found = SYNCS.findall(ask_text(f"http://{address}/metrics"))
-    return sum(int(float(count)) for count in found)
+    counts = SYNC_METRICS.findall(fetch_text(f"http://{address}/metrics"))
+    return sum(int(float(count)) for count in counts)
 
 
 def etcd_version() -> str:
     """Returns etcd's name and version, such as ``etcd 3.6.4``, or just ``etcd`` if it is not installed."""
-    found = re.search(r"etcd Version: (\S+)", said([find_etcd() or "etcd", "--version"]))
-    return f"etcd {found[1]}" if found else "etcd"
+    match = re.search(r"etcd Version: (\S+)", said([find_etcd() or "etcd", "--version"]))
+    return f"etcd {match[1]}" if match else "etcd"
 
 
 def etcd_go_version() -> str:
@@ -130,5 +134,5 @@ def etcd_go_version() -> str:
 
 def go_client_version() -> str:
     """The version of etcd's Go client, as given in ``go.mod``."""
-    found = re.search(r"^\s*go\.etcd\.io/etcd/client/v3 v(\S+)", GO_MODULE.read_text(), re.MULTILINE)
-    return f"client/v3{f' {found[1]}' if found else ''} (Go)"
+    match = re.search(r"^\s*go\.etcd\.io/etcd/client/v3 v(\S+)", GO_MODULE.read_text(), re.MULTILINE)
+    return f"client/v3{f' {match[1]}' if match else ''} (Go)"

@@ -38,14 +38,14 @@ def bench_command(module: str, *arguments: str) -> list[str]:
     return [sys.executable, "-P", "-m", f"quorate.bench.{module}", *arguments]
 
 
-def environment(code: Path = CODE) -> dict[str, str]:
+def child_environment(code: Path = CODE) -> dict[str, str]:
     """Returns the environment for a child process. The child imports Quorate from ``code``, and has no
     ``QUORATE_URL``, so it cannot reach the user's cluster by mistake."""
-    kept = {name: value for name, value in os.environ.items() if name != "QUORATE_URL"}
-    return {**kept, "PYTHONPATH": str(code)}
+    inherited = {name: value for name, value in os.environ.items() if name != "QUORATE_URL"}
+    return {**inherited, "PYTHONPATH": str(code)}
 
 
-def product() -> str:
+def describe_version() -> str:
     """Quorate's version, and whether its core is compiled."""
     core = find_spec("quorate.raftgroup.replica")
     compiled = core is not None and core.origin is not None and not core.origin.endswith(".py")
@@ -58,7 +58,7 @@ def find_program(name: str) -> str | None:
 
 
 @contextmanager
-def a_directory(parent: Path | None = None) -> Iterator[Path]:
+def temporary_directory(parent: Path | None = None) -> Iterator[Path]:
     """Yields a new temporary directory, and removes it when the block exits."""
     with TemporaryDirectory(prefix="quorate-bench-", dir=parent, ignore_cleanup_errors=True) as name:
         yield Path(name)
@@ -67,11 +67,11 @@ def a_directory(parent: Path | None = None) -> Iterator[Path]:
 def run(command: Sequence[str], what: str = "", *, input: str = "", **options: Any) -> str:
     """Runs a command to completion, and returns its output. Raises RuntimeError if it fails. ``what``
     replaces the command line in that message. ``options`` are passed to ``Popen``."""
-    options.setdefault("env", environment())
-    done = subprocess.run(command, input=input, capture_output=True, text=True, check=False, **options)
-    if done.returncode:
-        raise RuntimeError(f"{what or shlex.join(command)} failed: {done.stderr.strip()}")
-    return str(done.stdout)
+    options.setdefault("env", child_environment())
+    result = subprocess.run(command, input=input, capture_output=True, text=True, check=False, **options)
+    if result.returncode:
+        raise RuntimeError(f"{what or shlex.join(command)} failed: {result.stderr.strip()}")
+    return str(result.stdout)
 
 
 def wait_until(holds: Callable[[], object], what: str, poll_seconds: float = 0.05) -> None:
@@ -98,7 +98,7 @@ class Child:
         self._log: Final = log
         with log.open("ab") as file:
             self._log_start: Final = file.tell()
-            options = {"stdin": subprocess.DEVNULL, "stdout": file, "env": environment(), **options}
+            options = {"stdin": subprocess.DEVNULL, "stdout": file, "env": child_environment(), **options}
             self.process: Final[subprocess.Popen[bytes]] = subprocess.Popen(command, stderr=file, **options)
 
     def said(self) -> str:

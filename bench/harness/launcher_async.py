@@ -14,7 +14,7 @@ from typing import Any
 
 import trio
 
-from quorate.bench.harness.launcher import environment
+from quorate.bench.harness.launcher import child_environment
 
 
 async def spawn(command: Sequence[str], log: Path | None = None, stdout: Any = PIPE) -> trio.Process:
@@ -22,7 +22,7 @@ async def spawn(command: Sequence[str], log: Path | None = None, stdout: Any = P
     ``log`` is None."""
     with log.open("ab") if log else nullcontext() as errors:
         return await trio.lowlevel.open_process(
-            command, stdin=PIPE, stdout=stdout, stderr=errors, env=environment()
+            command, stdin=PIPE, stdout=stdout, stderr=errors, env=child_environment()
         )
 
 
@@ -51,8 +51,8 @@ async def running(
 async def lines(pipe: trio.abc.ReceiveStream | None) -> AsyncIterator[bytes]:
     """Yields the complete lines that arrive on a pipe."""
     assert pipe is not None
-    rest = b""
+    partial_line = b""
     async for data in pipe:
-        *complete, rest = (rest + data).split(b"\n")
+        *complete, partial_line = (partial_line + data).split(b"\n")
         for line in complete:
             yield line

@@ -33,7 +33,7 @@ ul{margin:2px 0 0;padding-left:46px;color:var(--soft);font-size:12px}summary{col
 """The style sheet of the reports on runs."""
 
 
-def document(title: str, style: str, body: str) -> str:
+def render_document(title: str, style: str, body: str) -> str:
     """Wraps the HTML fragment ``body`` in a complete page."""
     return (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">\n'

@@ -16,7 +16,7 @@ _CANDIDATES: Final = range(31000, 31900, 10)
 before its server binds it."""
 
 
-def free_port(offsets: Collection[int]) -> int:
+def find_free_port(offsets: Collection[int]) -> int:
     """Returns a base port such that base + offset is currently free for each of ``offsets``. Raises
     OSError."""
     # The random order makes it unlikely that two programs choose one port before either has bound it.
@@ -26,28 +26,28 @@ def free_port(offsets: Collection[int]) -> int:
     raise OSError(f"no free ports between {_CANDIDATES.start} and {_CANDIDATES.stop}")
 
 
-def free_ports(count: int) -> list[int]:
+def find_free_ports(count: int) -> list[int]:
     """Returns ``count`` consecutive free ports. Raises OSError."""
-    low = free_port(range(count))
-    return list(range(low, low + count))
+    first_port = find_free_port(range(count))
+    return list(range(first_port, first_port + count))
 
 
 def free_node_port(nodes: int, *more: int) -> int:
     """Returns the first of ``nodes`` consecutive free client ports. The matching peer ports, and the ports at
     any further offsets given, are free too. Raises OSError."""
-    return free_port([*range(nodes), *range(PEER_PORTS, PEER_PORTS + nodes), *more])
+    return find_free_port([*range(nodes), *range(PEER_PORTS, PEER_PORTS + nodes), *more])
 
 
 @contextmanager
-def reserved_ports() -> Iterator[int]:
-    """Reserves nine consecutive ports, and yields the first. :func:`free_port` skips them even while their
-    servers are down, because the port before them stays bound."""
-    port = free_port(range(10))
+def reserve_ports() -> Iterator[int]:
+    """Reserves nine consecutive ports, and yields the first. :func:`find_free_port` skips them even while
+    their servers are down, because the port before them stays bound."""
+    port = find_free_port(range(10))
     with socket.create_server((HOST, port)):
         yield port + 1
 
 
-def listens(port: int) -> bool:
+def is_listening(port: int) -> bool:
     """Whether a server accepts connections at a port."""
     with socket.socket() as probe:
         probe.settimeout(5)

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from quorate.bench.harness.arguments import say
 from quorate.primitives.errors import QuorateError
-from quorate.router.extras import how_to_add
+from quorate.router.extras import format_install_hint
 from quorate.shards.requirements import require_linux, require_rocksdb
 
-FAILURES: Final = (RuntimeError, QuorateError, OSError)
+EXPECTED_ERRORS: Final = (RuntimeError, QuorateError, OSError)
 """The expected errors of nodes and their loads. Any other error is a bug, and keeps its traceback."""
-INTERRUPTED: Final = 130
+EXIT_INTERRUPTED: Final = 130
 """The exit code after Ctrl-C or SIGTERM."""
 
 
@@ -34,9 +34,9 @@ class Program(argparse.ArgumentParser):
         the body as Ctrl-C does, and an expected error exits with a one-line message."""
         parsed = self.parse_args(words, options)
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
-        end_by_term()
+        interrupt_on_sigterm()
         try:
-            with self.failing_in_one_line(ModuleNotFoundError):
+            with self.exit_on_failure(ModuleNotFoundError):
                 require_linux("this program")
                 require_rocksdb()
                 yield parsed
@@ -45,30 +45,30 @@ class Program(argparse.ArgumentParser):
                 signal.signal(number, handler)
 
     @contextmanager
-    def failing_in_one_line(self, *failures: type[Exception]) -> Iterator[None]:
+    def exit_on_failure(self, *failures: type[Exception]) -> Iterator[None]:
         """Turns errors in the block into a one-line message and an exit code: 130 for an interrupt, and 1 for
-        ``failures`` or :data:`FAILURES`."""
+        ``failures`` or :data:`EXPECTED_ERRORS`."""
         try:
             yield
         except BaseException as error:
-            if any(isinstance(cause, KeyboardInterrupt) for cause in causes(error)):
+            if any(isinstance(cause, KeyboardInterrupt) for cause in leaf_errors(error)):
                 say(f"{self.name}: interrupted")
-                raise SystemExit(INTERRUPTED) from None
-            cause = first_cause(error)
-            if not isinstance(cause, (*FAILURES, *failures)):
+                raise SystemExit(EXIT_INTERRUPTED) from None
+            cause = first_leaf_error(error)
+            if not isinstance(cause, (*EXPECTED_ERRORS, *failures)):
                 raise
             raise SystemExit(f"{self.name}: {' '.join(str(cause).split())}") from None
 
 
-def require(name: str, module: str, extra: str) -> None:
+def require_module(name: str, module: str, extra: str) -> None:
     """Exits with a one-line message if ``module`` is missing. ``extra`` is the Quorate extra that installs
     it. A package calls this in its ``__init__.py``, which runs before its other modules can fail to import
     ``module``."""
     if find_spec(module) is None:
-        raise SystemExit(f"quorate.bench.{name} needs the module {module}; {how_to_add(extra)}")
+        raise SystemExit(f"quorate.bench.{name} needs the module {module}; {format_install_hint(extra)}")
 
 
-def end_by_term() -> None:
+def interrupt_on_sigterm() -> None:
     """Makes SIGTERM interrupt the program as Ctrl-C does, so that it stops its servers."""
     # A shell starts background commands with SIGINT ignored. Restore the handler, because SIGTERM is
     # forwarded as SIGINT.
@@ -77,13 +77,13 @@ def end_by_term() -> None:
     signal.signal(signal.SIGTERM, lambda number, frame: signal.raise_signal(signal.SIGINT))
 
 
-def causes(error: BaseException) -> list[BaseException]:
+def leaf_errors(error: BaseException) -> list[BaseException]:
     """The errors within nested exception groups, or the error itself."""
     if isinstance(error, BaseExceptionGroup):
-        return [cause for inner in error.exceptions for cause in causes(inner)]
+        return [cause for inner in error.exceptions for cause in leaf_errors(inner)]
     return [error]
 
 
-def first_cause(error: BaseException) -> BaseException:
+def first_leaf_error(error: BaseException) -> BaseException:
     """Returns the first error within nested exception groups, or ``error`` itself if it is not a group."""
-    return causes(error)[0]
+    return leaf_errors(error)[0]

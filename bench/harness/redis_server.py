@@ -8,12 +8,12 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from quorate.bench.harness.launcher import find_program
-from quorate.bench.harness.ports import free_ports, listens
+from quorate.bench.harness.ports import find_free_ports, is_listening
 from quorate.bench.harness.servers import Servers
 
 
 @contextmanager
-def redis_server(directory: Path, otherwise: str) -> Iterator[str]:
+def run_redis_server(directory: Path, otherwise: str) -> Iterator[str]:
     """Yields the URL of one server that writes nothing to disk. Raises RuntimeError if the server or its
     client is missing; ``otherwise`` is the part of that message that says how to run without Redis."""
     if find_spec("redis") is None:
@@ -21,10 +21,10 @@ def redis_server(directory: Path, otherwise: str) -> Iterator[str]:
     program = find_program("redis-server")
     if program is None:
         raise RuntimeError(f"redis-server is not on the PATH; install redis-server, or {otherwise}")
-    (port,), servers = free_ports(1), Servers(directory)
+    (port,), servers = find_free_ports(1), Servers(directory)
     try:
         servers.start("redis", [program, "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
-        servers.wait(lambda: listens(port))
+        servers.wait(lambda: is_listening(port))
         yield f"redis://127.0.0.1:{port}"
     finally:
         servers.stop()

@@ -20,7 +20,7 @@ from quorate.bench.harness.launcher import WAIT_SECONDS, Child, last_words
 
 STOP_SECONDS: Final = 20.0
 """How long a server may take to exit before it is killed."""
-WORDS_LINES: Final = 6
+LOG_TAIL_LINES: Final = 6
 """How many lines of a server's output the error message quotes if the server does not start."""
 
 
@@ -38,7 +38,7 @@ class Servers:
         self.directory: Final = directory
         self.addresses: Sequence[str] = ()
         """The addresses for clients: one for each node, or just one if only that node accepts clients."""
-        self._leads: Final = leads
+        self._is_leader: Final = leads
         self._children: Final[dict[str, Child]] = {}
         self._commands: Final[dict[str, tuple[Sequence[str], Mapping[str, str] | None]]] = {}
         self._lock: Final = threading.Lock()
@@ -59,11 +59,11 @@ class Servers:
         """Returns pairs of address and process id, with the current leader first. The ids are None unless
         there is one address for each process."""
         pids = self.pids if len(self.addresses) == len(self._children) else [None] * len(self.addresses)
-        return sorted(zip(self.addresses, pids, strict=True), key=self._follows)
+        return sorted(zip(self.addresses, pids, strict=True), key=self._is_follower)
 
-    def _follows(self, placed: tuple[str, int | None]) -> bool:
+    def _is_follower(self, address_and_pid: tuple[str, int | None]) -> bool:
         try:
-            return not self._leads(placed[0])
+            return not self._is_leader(address_and_pid[0])
         except OSError:
             return True
 
@@ -110,19 +110,19 @@ class Servers:
         """Polls ``is_ready`` until it returns True; an OSError from it counts as not ready. Stops all servers
         and raises RuntimeError if a server exits, or after ``seconds``."""
         deadline = time.monotonic() + seconds
-        why = f"not all of {', '.join(self._children)} served within {seconds:.0f} s"
+        reason = f"not all of {', '.join(self._children)} served within {seconds:.0f} s"
         while time.monotonic() < deadline:
-            if exited := self._exited():
+            if exited := self._exited_names():
                 code = self._children[exited[0]].process.returncode
-                why = f"{exited[0]} exited with code {code} instead of serving"
+                reason = f"{exited[0]} exited with code {code} instead of serving"
                 break
             with suppress(OSError):  # The server does not listen yet.
                 if is_ready():
                     return
             time.sleep(0.05)
-        said = self.last_words()
+        log_tails = self.last_words()
         self.stop()
-        raise RuntimeError(f"{why}\n{said}")
+        raise RuntimeError(f"{reason}\n{log_tails}")
 
     def stop(self) -> None:
         """Stops the servers, and waits for them. An interrupt during the wait kills them. Safe to call
@@ -143,7 +143,7 @@ class Servers:
         finally:
             atexit.unregister(self.stop)
 
-    def _exited(self) -> list[str]:
+    def _exited_names(self) -> list[str]:
         return [name for name, child in self._children.items() if child.process.poll() is not None]
 
     def _log(self, name: str) -> Path:
@@ -151,8 +151,8 @@ class Servers:
 
     def last_words(self) -> str:
         """Returns the last lines of output of the servers that have exited, or of all servers if none has."""
-        names = self._exited() or self._children
-        return "\n".join(f"{name}:\n{last_words(self._log(name), lines=WORDS_LINES)}" for name in names)
+        names = self._exited_names() or self._children
+        return "\n".join(f"{name}:\n{last_words(self._log(name), lines=LOG_TAIL_LINES)}" for name in names)
 
 
 class CountingServers(Servers):
@@ -191,7 +191,7 @@ def make_directory(parent: Path, name: str) -> Path:
 def said(command: Sequence[str]) -> str:
     """Runs a program, and returns its output. Returns an empty string if it cannot run or times out."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -202,15 +202,15 @@ def said(command: Sequence[str]) -> str:
         )
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return done.stdout
+    return result.stdout
 
 
 def ask(url: str, body: object = None) -> Any:
     """Sends a GET, or a POST if ``body`` is given, and returns the decoded JSON response. Raises OSError."""
-    return msgspec.json.decode(ask_text(url, None if body is None else msgspec.json.encode(body)))
+    return msgspec.json.decode(fetch_text(url, None if body is None else msgspec.json.encode(body)))
 
 
-def ask_text(url: str, body: bytes | None = None) -> str:
+def fetch_text(url: str, body: bytes | None = None) -> str:
     """Sends a GET, or a POST if ``body`` is given, and returns the response as text. Raises OSError."""
     with urllib.request.urlopen(urllib.request.Request(url, data=body), timeout=5) as answer:
         text: str = answer.read().decode()

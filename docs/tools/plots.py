@@ -15,7 +15,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from quorate.bench.load.runs.medians import count_failures
-from quorate.bench.load.runs.results import Measurement, read
+from quorate.bench.load.runs.results import Measurement, read_run
 from quorate.bench.load.runs.summary import describe_failures
 
 IMAGES: Final = Path(__file__).resolve().parents[1] / "images"
@@ -48,7 +48,7 @@ def draw(axes: Axes, measurements: list[Measurement]) -> None:
 
 def measurements_in(path: Path) -> list[Measurement]:
     """Reads a run, and prints its failures, which the plots do not show."""
-    run = read(path)
+    run = read_run(path)
     for failures in count_failures(run.measurements, run.failed):
         sys.stderr.write(f"{path}: {describe_failures(failures)}\n")
     return run.measurements

@@ -41,9 +41,9 @@ CONTENT_BYTES_MAX: Final = 8 << 20
 """The maximum size of a record's content. Nothing larger is read, whatever a file claims."""
 CHUNKS: Final = "chunks"
 """The directory of the shared chunks, beside the backups that use them."""
-_START: Final = struct.Struct(f">{len(MAGIC)}sH")
-_OWN: Final = GROUP_SLOT.to_bytes(2, "big")
-_REMAINS: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
+_FILE_HEADER: Final = struct.Struct(f">{len(MAGIC)}sH")
+_GROUP_OWNER: Final = GROUP_SLOT.to_bytes(2, "big")
+_REMAINS_PREFIX: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
 """The key prefix, after the slot number, of the catalog's ``REMAINS`` rows. A restore adds two such rows to
 each slot."""
 _HEAD: Final = struct.Struct(">BII32s")
@@ -54,10 +54,10 @@ _READ_BYTES: Final = 1 << 20
 def count_entries(keys: Iterable[bytes]) -> int:
     """Counts the keys of rows that belong to primitives. The other rows are the group's own, such as sessions
     and history."""
-    return sum([key[2:4] != _OWN and not key.startswith(_REMAINS, 2) for key in keys])
+    return sum([key[2:4] != _GROUP_OWNER and not key.startswith(_REMAINS_PREFIX, 2) for key in keys])
 
 
-def padding(size: int) -> bytes:
+def make_padding(size: int) -> bytes:
     """Returns the zeros that go between a backup of this size and the trailing hash that ``etcdctl``
     expects."""
     return bytes(-size % _SECTOR_BYTES)
@@ -106,14 +106,14 @@ class BackupWriter:
         self._created: Final[list[Path]] = []
         """The files in ``chunks`` that did not exist before."""
         self._heads: Final = hashlib.sha256()
-        self.written_bytes: int = _START.size
+        self.written_bytes: int = _FILE_HEADER.size
         """Bytes written so far, including newly created shared chunks."""
-        file.write(_START.pack(MAGIC, VERSION))
+        file.write(_FILE_HEADER.pack(MAGIC, VERSION))
 
     def add(self, kind: int, content: bytes) -> None:
         digest = hashlib.sha256(content).digest()
         if kind == Kind.ROWS and self._chunks is not None:
-            size = self._share(self._chunks, digest, content)
+            size = self._store_chunk(self._chunks, digest, content)
             self._write(_HEAD.pack(Kind.SHARED_ROWS, len(content), size, digest))
             return
         stored = zlib.compress(content, 1)
@@ -140,7 +140,7 @@ class BackupWriter:
         self._file.write(head)
         self.written_bytes += len(head)
 
-    def _share(self, chunks: Path, digest: bytes, content: bytes) -> int:
+    def _store_chunk(self, chunks: Path, digest: bytes, content: bytes) -> int:
         """Stores a chunk, unless it exists and is intact. Returns the size of its file."""
         path = chunk_path(chunks, digest)
         self._folders.add(path.parent)
@@ -148,14 +148,14 @@ class BackupWriter:
             # Verify before reuse: a damaged chunk would spoil every new backup, while retention deletes the
             # good old ones.
             stored = file.read(CONTENT_BYTES_MAX + 1)
-            if _expanded(stored, len(content), digest) is not None:
+            if _decompress(stored, len(content), digest) is not None:
                 return len(stored)
         stored = zlib.compress(content, 1)
         path.parent.mkdir(parents=True, exist_ok=True)
-        new = path.with_suffix(".new")
-        self._created.extend([new] if path.exists() else [new, path])
-        write_durably(new, stored)
-        new.rename(path)
+        temporary = path.with_suffix(".new")
+        self._created.extend([temporary] if path.exists() else [temporary, path])
+        write_durably(temporary, stored)
+        temporary.rename(path)
         self.written_bytes += len(stored)
         return len(stored)
 
@@ -186,7 +186,7 @@ class BackupReader:
         for record, _ in self._read(with_rows=True):
             yield record
 
-    def shared(self) -> Iterator[bytes]:
+    def chunk_digests(self) -> Iterator[bytes]:
         """Yields the hashes of the shared chunks that the backup uses, without reading the chunks. Raises
         :class:`BackupDamaged`."""
         for record, digest in self._read(with_rows=False):
@@ -196,10 +196,10 @@ class BackupReader:
     def _read(self, *, with_rows: bool) -> Iterator[tuple[Record, bytes]]:
         heads = hashlib.sha256()
         with open(self.path, "rb") as file:
-            start = file.read(_START.size)
-            if len(start) < _START.size or not start.startswith(MAGIC):
+            start = file.read(_FILE_HEADER.size)
+            if len(start) < _FILE_HEADER.size or not start.startswith(MAGIC):
                 raise BackupDamaged(f"{self.path} is not a backup of Quorate")
-            (_, version) = _START.unpack(start)
+            (_, version) = _FILE_HEADER.unpack(start)
             if version != VERSION:
                 raise BackupDamaged(
                     f"{self.path} has format {version}, and this release reads format {VERSION}: use the "
@@ -212,32 +212,36 @@ class BackupReader:
                     raise BackupDamaged(f"{self.path} is cut off at byte {offset + len(head)}")
                 kind, size, stored_size, digest = _HEAD.unpack(head)
                 if not Kind.ABOUT <= kind <= Kind.END or max(size, stored_size) > CONTENT_BYTES_MAX:
-                    raise self._damaged(offset, "no record begins there")
+                    raise self._make_damage_error(offset, "no record begins there")
                 if kind != Kind.SHARED_ROWS:
-                    content = self._content(file, offset, size, stored_size, digest)
+                    content = self._read_content(file, offset, size, stored_size, digest)
                 elif with_rows:
-                    content = self._shared(offset, size, digest)
+                    content = self._read_chunk(offset, size, digest)
                 else:
                     content = b""
                 if kind == Kind.END:
                     if content != heads.digest():
-                        raise self._damaged(offset, "records are missing or were exchanged before it")
-                    if not _ends_well(file):
-                        raise self._damaged(offset + _HEAD.size + stored_size, "nothing should follow")
+                        raise self._make_damage_error(
+                            offset, "records are missing or were exchanged before it"
+                        )
+                    if not _has_valid_trailer(file):
+                        raise self._make_damage_error(
+                            offset + _HEAD.size + stored_size, "nothing should follow"
+                        )
                     return
                 heads.update(head)
                 yield Record(kind, content, offset), digest
 
-    def _content(self, file: BinaryIO, offset: int, size: int, stored_size: int, digest: bytes) -> bytes:
+    def _read_content(self, file: BinaryIO, offset: int, size: int, stored_size: int, digest: bytes) -> bytes:
         stored = file.read(stored_size)
         if len(stored) < stored_size:
             raise BackupDamaged(f"{self.path} is cut off at byte {file.tell()}")
-        content = _expanded(stored, size, digest)
+        content = _decompress(stored, size, digest)
         if content is None:
-            raise self._damaged(offset, "the record there does not match its hash")
+            raise self._make_damage_error(offset, "the record there does not match its hash")
         return content
 
-    def _shared(self, offset: int, size: int, digest: bytes) -> bytes:
+    def _read_chunk(self, offset: int, size: int, digest: bytes) -> bytes:
         path = chunk_path(self.path.parent / CHUNKS, digest)
         try:
             with open(path, "rb") as file:
@@ -245,38 +249,38 @@ class BackupReader:
         except OSError as error:
             reason = (error.strerror or str(error)).lower()
             raise BackupDamaged(f"{self.path} needs {path}, which cannot be read: {reason}") from None
-        content = _expanded(stored, size, digest)
+        content = _decompress(stored, size, digest)
         if content is None:
             raise BackupDamaged(f"{path} does not match its hash, and {self.path} needs it at byte {offset}")
         return content
 
-    def _damaged(self, offset: int, why: str) -> BackupDamaged:
+    def _make_damage_error(self, offset: int, why: str) -> BackupDamaged:
         return BackupDamaged(f"{self.path} is damaged at byte {offset}: {why}")
 
 
-def _ends_well(file: BinaryIO) -> bool:
+def _has_valid_trailer(file: BinaryIO) -> bool:
     """Whether the last record is followed by nothing, or only by the padding and hash that ``etcdctl``
     expects."""
-    left = file.tell()
-    rest, zeros = file.read(2 * _SECTOR_BYTES), padding(left)
-    if not rest:
+    remaining = file.tell()
+    trailer, zeros = file.read(2 * _SECTOR_BYTES), make_padding(remaining)
+    if not trailer:
         return True
     digest = hashlib.sha256()
     file.seek(0)
-    while part := file.read(min(left, _READ_BYTES)):
+    while part := file.read(min(remaining, _READ_BYTES)):
         digest.update(part)
-        left -= len(part)
+        remaining -= len(part)
     digest.update(zeros)
-    return rest == zeros + digest.digest()
+    return trailer == zeros + digest.digest()
 
 
-def _expanded(stored: bytes, size: int, digest: bytes) -> bytes | None:
+def _decompress(stored: bytes, size: int, digest: bytes) -> bytes | None:
     """Decompresses a record's content, but never beyond ``size``. Returns None if the result does not match
     ``size`` and ``digest``."""
-    expanding = zlib.decompressobj()
+    decompressor = zlib.decompressobj()
     try:
-        content = expanding.decompress(stored, size + 1)
+        content = decompressor.decompress(stored, size + 1)
     except zlib.error:
         return None
-    is_whole = len(content) == size and expanding.eof and not expanding.unused_data
+    is_whole = len(content) == size and decompressor.eof and not decompressor.unused_data
     return content if is_whole and hashlib.sha256(content).digest() == digest else None

@@ -37,14 +37,14 @@ from quorate.primitives.wire.attempt_records import PAUSE_MS_MAX
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import PROBE, decode_state_head
-from quorate.shards.node.offline.restoring import slots_missing
+from quorate.shards.node.offline.restoring import find_missing_slots
 
 PAUSE_MS: Final = 2000
-PAUSE_MS_A_GROUP: Final = 10
+PAUSE_MS_PER_GROUP: Final = 10
 """On the first attempt, the pause expires after ``PAUSE_MS`` plus this much for each group."""
-KEEP_S: Final = 5.0
+KEEPALIVE_S: Final = 5.0
 """How often a backup tells the nodes that it still needs their cursors."""
-_AT_ONCE: Final = 50
+_CONCURRENCY: Final = 50
 _CLOSE_S: Final = 1.0
 _ANSWER_S: Final = 10.0
 
@@ -80,30 +80,30 @@ class Cut:
         """By group: the token of its pause, until the group has resumed."""
         self._nodes: Final[dict[int, int]] = {}
         """The node of each cursor that has not been read to its end, by group."""
-        self._used: Final[set[int]] = set()
+        self._used_nodes: Final[set[int]] = set()
         """All nodes that have opened a cursor."""
-        self._kept_s = trio.current_time()
+        self._last_keepalive_s = trio.current_time()
         self.heads: Final[dict[int, bytes]] = {}
         """The encoded ``StateHead`` of each group's cursor."""
 
     async def open(self, patience: int) -> None:
         """Opens the cursors. ``patience`` multiplies the time after which the pause expires."""
-        next_group, groups = await self._groups()
+        next_group, groups = await self._fetch_groups()
         # A group without a leader must not keep the others paused.
         await _for_each(groups, lambda group: _probe(self._client, group))
-        pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_A_GROUP * len(groups)), PAUSE_MS_MAX)
+        pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_PER_GROUP * len(groups)), PAUSE_MS_MAX)
         with trio.move_on_after(pause_ms / 1000) as scope:
             await _for_each(groups, lambda group: self._pause(group, pause_ms))
             await _for_each(groups, self._open)
             await _for_each(groups, self._resume)
         if scope.cancelled_caught:
             raise CutLost(f"the groups did not answer within {pause_ms} ms")
-        if (await self._groups())[0] != next_group:
+        if (await self._fetch_groups())[0] != next_group:
             raise CutLost("a group was added")
-        if slots_missing(decode_state_head(head).slots for head in self.heads.values()):
+        if find_missing_slots(decode_state_head(head).slots for head in self.heads.values()):
             raise CutLost("slots moved between groups")
 
-    async def _groups(self) -> Any:
+    async def _fetch_groups(self) -> Any:
         return await administer(self._client, "backup", SYSTEM_GROUP, self._id, "groups")
 
     async def _pause(self, group: int, pause_ms: int) -> None:
@@ -111,26 +111,26 @@ class Cut:
 
     async def _open(self, group: int) -> None:
         self._nodes[group], self.heads[group] = await self._ask("backup", group, "open")
-        self._used.add(self._nodes[group])
+        self._used_nodes.add(self._nodes[group])
 
     async def _resume(self, group: int) -> None:
         await self._ask("backup", group, "resume", self._tokens[group])
         del self._tokens[group]
 
-    async def piece(self, group: int, number: int) -> bytes:
+    async def read_piece(self, group: int, number: int) -> bytes:
         """Returns the piece of a group's state with this number, or empty bytes if the node has lost the
         cursor."""
-        if trio.current_time() - self._kept_s >= KEEP_S:
-            self._kept_s = trio.current_time()
-            await _for_each(sorted(set(self._nodes.values())), self._keep)
+        if trio.current_time() - self._last_keepalive_s >= KEEPALIVE_S:
+            self._last_keepalive_s = trio.current_time()
+            await _for_each(sorted(set(self._nodes.values())), self._send_keepalive)
         piece: bytes = await self._ask("backup-cursors", self._nodes[group], "read", group, number)
         return piece
 
-    def finished(self, group: int) -> None:
+    def mark_saved(self, group: int) -> None:
         """Notes that a group is saved, so the cut no longer depends on its node."""
         del self._nodes[group]
 
-    async def _keep(self, node: int) -> None:
+    async def _send_keepalive(self, node: int) -> None:
         if not await self._ask("backup-cursors", node, "keep"):
             raise CutLost(f"node {node} has lost its cursors")
 
@@ -138,20 +138,20 @@ class Cut:
         """Ends the remaining pauses and frees the cursors, even if the task is cancelled."""
         requests: list[tuple[Any, ...]] = [
             *(("backup", group, self._id, "resume", token) for group, token in self._tokens.items()),
-            *(("backup-cursors", node, self._id, "close") for node in sorted(self._used)),
+            *(("backup-cursors", node, self._id, "close") for node in sorted(self._used_nodes)),
         ]
 
-        async def send(at: int) -> None:
+        async def send(index: int) -> None:
             with suppress(QuorateError):  # Pauses and cursors also expire.
-                await self._client.admin(*requests[at])
+                await self._client.admin(*requests[index])
 
         with trio.CancelScope(deadline=trio.current_time() + _CLOSE_S, shield=True):
             await _for_each(range(len(requests)), send)
 
-    async def _ask(self, operation: str, to: int, *arguments: object) -> Any:
+    async def _ask(self, operation: str, group_or_node: int, *arguments: object) -> Any:
         try:
             with trio.move_on_after(_ANSWER_S):  # A dead node must not use up the command's whole timeout.
-                return await administer(self._client, operation, to, self._id, *arguments)
+                return await administer(self._client, operation, group_or_node, self._id, *arguments)
         except OutcomeUnknown as error:
             raise CutLost(str(error)) from None
         except Failure as error:
@@ -164,18 +164,18 @@ class Cut:
 async def _for_each(numbers: Iterable[int], call: Callable[[int], Awaitable[object]]) -> None:
     """Runs ``call`` for several numbers at a time. After an error it starts no more calls, and raises that
     error once the others have returned."""
-    left = iter(numbers)
+    remaining = iter(numbers)
     errors: list[Exception] = []
 
     async def work() -> None:
-        while not errors and (number := next(left, None)) is not None:
+        while not errors and (number := next(remaining, None)) is not None:
             try:
                 await call(number)
             except (CutLost, Failure, QuorateError) as error:
                 errors.append(error)
 
     async with trio.open_nursery() as nursery:
-        for _ in range(_AT_ONCE):
+        for _ in range(_CONCURRENCY):
             nursery.start_soon(work)
     if errors:
         raise errors[0]

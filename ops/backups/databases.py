@@ -16,15 +16,15 @@ from typing import Final
 
 from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.backups.old_locks import OldLocks
-from quorate.ops.backups.restoring import Reading, Summary, fill
+from quorate.ops.backups.restoring import BackupScan, Summary, fill_store
 from quorate.ops.cli.exits import Failure, notice, reported_as
 from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
-from quorate.router.lineage import successor_id
-from quorate.shards.node.classes import Classes
+from quorate.router.lineage import make_successor_id
+from quorate.shards.node.classes import MachineLoader
 from quorate.shards.node.offline.recovering import Survivor
-from quorate.shards.node.offline.restoring import Restored, Wishes
+from quorate.shards.node.offline.restoring import Restored, RestoreOptions
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
 from quorate.shards.replica.system.orderings import RAFT
 from quorate.shards.runtime.peers.membership import decode_admission, encode_admission
@@ -38,11 +38,11 @@ from quorate.shards.storage.database.journal import (
     JournalState,
     NoJournal,
     Record,
-    finish,
-    objection,
+    find_takeover_obstacle,
+    run_blocking,
 )
 from quorate.shards.storage.database.postgres import PostgresJournal
-from quorate.shards.storage.database.replacing import replace, seize
+from quorate.shards.storage.database.replacing import force_takeover, replace_contents
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.database.steps import NODE_NAME, Identity
 from quorate.shards.storage.store.directory import DirectoryRefused
@@ -52,14 +52,14 @@ PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
 """If a journal gets no new record for this long, no process is active on it."""
 _PAUSE_S: Final = 0.01
-_OVERTAKEN: Final = re.compile(r"does not end with the record|journal\w*_pkey")
+_APPEND_CONFLICT: Final = re.compile(r"does not end with the record|journal\w*_pkey")
 """Matches the errors of an append that conflicts with another writer's, whether that came earlier or at the
 same time."""
 
 
 class _Workplace:
     """The journal and the temporary cache that a restore or recovery works on. Implements
-    :class:`quorate.shards.storage.database.follower.Caches`."""
+    :class:`quorate.shards.storage.database.follower.CacheProvider`."""
 
     def __init__(self, journal: PostgresJournal, cache: CacheDirectory) -> None:
         self.journal: Final = journal
@@ -73,7 +73,7 @@ class _Workplace:
 
 
 @contextmanager
-def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
+def _open_workplace(url: str, schema: str) -> Iterator[_Workplace]:
     with (
         reported_as(Failure, JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged),
         closing(DatabaseConnection(url, PATIENCE_S)) as connection,
@@ -87,7 +87,7 @@ def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
                 "some or set TMPDIR to a larger disk, and run the command again"
             ) from None
         except JournalError as error:
-            if not _OVERTAKEN.search(str(error)):
+            if not _APPEND_CONFLICT.search(str(error)):
                 raise
             raise Failure(
                 f"another `quorate recover`, `quorate snapshot restore` or process has written to the schema "
@@ -101,39 +101,43 @@ def restore(
 ) -> tuple[Summary, Restored]:
     """Bootstraps a cluster from a backup, in a schema that has no cluster. After an interruption, no
     process serves from the schema until this is repeated. Raises ``BackupDamaged``, Failure."""
-    with _workplace(url, schema) as place:
-        journal, locks = place.journal, OldLocks(lock_wait_s)
+    with _open_workplace(url, schema) as workplace:
+        journal, locks = workplace.journal, OldLocks(lock_wait_s)
         with suppress(NoJournal):
-            _unused(journal)
+            _require_unused(journal)
         # Claim the schema first: reading the backup may take minutes, during which a process could bootstrap
         # an empty cluster here.
-        successor = successor_id(Reading(path).cluster(), int(time.time() * 1000))
-        finish(journal.create(Record(1, bytes(16), successor, 0, UNFINISHED)))
-        _unused(journal)  # A process may have bootstrapped a cluster first.
-        store, store_id = place.new_store(), secrets.token_bytes(16)
+        successor = make_successor_id(BackupScan(path).cluster(), int(time.time() * 1000))
+        run_blocking(journal.create(Record(1, bytes(16), successor, 0, UNFINISHED)))
+        _require_unused(journal)  # A process may have bootstrapped a cluster first.
+        store, store_id = workplace.new_store(), secrets.token_bytes(16)
         # Keeps the backup's number of replicas, in case the cluster moves back to Raft.
-        wishes = Wishes(groups, ordering=RAFT)
+        wishes = RestoreOptions(groups, ordering=RAFT)
         try:
-            summary, restored, admission = fill(
+            summary, restored, admission = fill_store(
                 path, store, NODE_NAME, store_id, wishes, lock_wait_s=lock_wait_s
             )
         except (BackupDamaged, StoreFailed):
-            notice(f"the schema {schema} waits for another restore; to free it, run {journal.removal}")
+            notice(
+                f"the schema {schema} waits for another restore; to free it, run {journal.drop_statements}"
+            )
             raise
-        locks.outlast(restored.lease_ms)
-        writer = finish(seize(journal, _unused(journal)))
-        finish(replace(writer, Cache(store, Identity(store_id, LEVEL, admission)), restored.cluster_id))
+        locks.wait_for_expiry(restored.lease_ms)
+        writer = run_blocking(force_takeover(journal, _require_unused(journal)))
+        run_blocking(
+            replace_contents(writer, Cache(store, Identity(store_id, LEVEL, admission)), restored.cluster_id)
+        )
     return summary, restored
 
 
-def _unused(journal: PostgresJournal) -> JournalState:
+def _require_unused(journal: PostgresJournal) -> JournalState:
     """Returns the journal's state if it holds only an unfinished restore. Raises Failure if the schema has a
     cluster."""
-    state = finish(journal.look())
+    state = run_blocking(journal.look())
     if state.head.base:
         raise Failure(
             f"the schema {journal.schema} has cluster {state.head.cluster.hex()} already: choose another "
-            f"--database-schema, or stop its processes and delete it with {journal.removal}"
+            f"--database-schema, or stop its processes and delete it with {journal.drop_statements}"
         )
     return state
 
@@ -144,27 +148,27 @@ def recover(
     is_confirmed: Callable[[], bool],
     *,
     lock_wait_s: float | None,
-    classes: Classes | None = None,
+    classes: MachineLoader | None = None,
 ) -> bool:
     """Recovers the cluster from the records that the journal still has, under a new cluster id. Returns False
     if the user does not confirm. Raises Failure."""
-    with _workplace(url, schema) as place:
-        journal = place.journal
-        state = _quiet(journal)
-        follower = Follower(journal, place)
+    with _open_workplace(url, schema) as workplace:
+        journal = workplace.journal
+        state = _require_idle(journal)
+        follower = Follower(journal, workplace)
         while follower.last is None or follower.last.seq < state.head.seq:
-            if not finish(follower.follow(state.head)):
+            if not run_blocking(follower.replay_next(state.head)):
                 raise Failure("the journal has no whole copy: run `quorate snapshot restore` again")
         cache = follower.cache
         if cache is None or not follower.is_whole:
             raise Failure("the journal's last copy is not whole: restore another dump, or a backup")
         cache.store.load()
         if not cache.store.replicas():
-            raise Failure(f"the cluster has never served: delete it with {journal.removal}")
+            raise Failure(f"the cluster has never served: delete it with {journal.drop_statements}")
         survivor = Survivor(
             cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), classes=classes
         )
-        _describe(state)
+        _report_data_loss(state)
         if survivor.state.access.tokens:
             notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")
         if survivor.state.level < LEVEL:
@@ -175,40 +179,40 @@ def recover(
             )
         if not is_confirmed():
             return False
-        writer = finish(seize(journal, state))
+        writer = run_blocking(force_takeover(journal, state))
         locks = OldLocks(lock_wait_s)
         latest = survivor.state.shard_map.cluster_id
         for report in state.reports:  # The database may be from before an earlier recovery.
             latest = report.cluster if is_successor(report.cluster, latest) else latest
         now_s = time.time()
-        cluster = successor_id(latest, int(now_s * 1000))
+        cluster = make_successor_id(latest, int(now_s * 1000))
         survivor.recover(cluster, now_s)
         survivor.revoke_leases(lock_wait_s)
-        known = cache.identity
-        if known.admission is not None:
-            admission = decode_admission(known.admission)._replace(cluster_id=cluster)
-            cache.identity = Identity(known.store_id, known.level, encode_admission(admission))
-        locks.outlast(survivor.lease_ms)
-        finish(replace(writer, cache, cluster))
+        identity = cache.identity
+        if identity.admission is not None:
+            admission = decode_admission(identity.admission)._replace(cluster_id=cluster)
+            cache.identity = Identity(identity.store_id, identity.level, encode_admission(admission))
+        locks.wait_for_expiry(survivor.lease_ms)
+        run_blocking(replace_contents(writer, cache, cluster))
     return True
 
 
-def _quiet(journal: PostgresJournal) -> JournalState:
+def _require_idle(journal: PostgresJournal) -> JournalState:
     """Returns the journal's state after checking that no process is appending to it. Raises Failure if one
     is."""
-    before = finish(journal.look())
+    before = run_blocking(journal.look())
     time.sleep(max(0.0, QUIET_S - before.head_age_ms / 1000))
-    state = finish(journal.look())
+    state = run_blocking(journal.look())
     if state.head != before.head:
         raise Failure("a process is active on this database, and still writes: stop all processes first")
     return state
 
 
-def _describe(state: JournalState) -> None:
+def _report_data_loss(state: JournalState) -> None:
     head = state.head
     notice(
         f"the journal of cluster {head.cluster.hex()} ends with record {head.seq}, written "
         f"{show_seconds(state.head_age_ms // 1000)} ago; all later writes are lost"
     )
-    if not objection(state, is_lossless=False):
+    if not find_takeover_obstacle(state, is_lossless=False):
         notice("nothing shows that writes are missing, as after a restore from a disk's snapshot")

@@ -24,11 +24,13 @@ class OldLocks:
         self._wait_s: Final = wait_s
         self._began_s: Final = time.monotonic()
 
-    def outlast(self, lease_ms: int) -> None:
+    def wait_for_expiry(self, lease_ms: int) -> None:
         """Waits until the old cluster's locks have expired. ``lease_ms`` is the longest lease in the data.
         The data may lack entire sessions, so the default session timeout is always a lower bound."""
-        known_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
-        left_s = self._began_s + (known_s if self._wait_s is None else self._wait_s) - time.monotonic()
+        longest_lease_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
+        left_s = (
+            self._began_s + (longest_lease_s if self._wait_s is None else self._wait_s) - time.monotonic()
+        )
         if left_s > 0:
             notice(
                 f"waiting {show_seconds(left_s)}, until programs have given up the old cluster's locks; if "

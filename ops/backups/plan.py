@@ -11,7 +11,7 @@ from quorate.ops.cli.values import parse_seconds, parse_whole
 
 EVERY_S_MIN: Final = 60.0
 _FORM: Final = re.compile(r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\s+keep\s+(?P<keep>\S+))?")
-_SCHEDULE: Final = re.compile(
+_MISTYPED_SCHEDULE: Final = re.compile(
     r"\s(?:every|keep)[\s=:]*\d|\severy\s.*\b(?:minute|hour|day|night|week)s?\b|[,;]$", re.IGNORECASE
 )
 """Matches the name of a directory that is probably a mistyped schedule."""
@@ -28,20 +28,20 @@ class Plan(NamedTuple):
 
 def parse_plan(text: str) -> Plan:
     """Parses ``DIR every 24h keep 7``; the interval and the number may be left out. Raises Failure."""
-    found = _FORM.fullmatch(text.strip())
+    match = _FORM.fullmatch(text.strip())
     try:
-        if found is None:
+        if match is None:
             raise ValueError("the directory is missing")
-        directory = Path(found["directory"]).expanduser()
+        directory = Path(match["directory"]).expanduser()
         if not directory.is_absolute():
             raise ValueError(f"{directory} is no full path")
-        if _SCHEDULE.search(found["directory"].rpartition("/")[2]):
+        if _MISTYPED_SCHEDULE.search(match["directory"].rpartition("/")[2]):
             raise ValueError(f"{directory.name!r} would be the directory (if it is, end it with a slash)")
         plan = Plan(directory)
-        if found["every"] is not None:
-            plan = plan._replace(every_s=parse_seconds(found["every"]))
-        if found["keep"] is not None:
-            plan = plan._replace(keep=parse_whole(found["keep"]))
+        if match["every"] is not None:
+            plan = plan._replace(every_s=parse_seconds(match["every"]))
+        if match["keep"] is not None:
+            plan = plan._replace(keep=parse_whole(match["keep"]))
         if plan.every_s < EVERY_S_MIN or plan.keep < 1:
             raise ValueError("the shortest interval is a minute, and at least one backup is kept")
     except (ValueError, RuntimeError) as error:

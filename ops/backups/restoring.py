@@ -16,20 +16,20 @@ import xxhash
 
 from quorate.ops.backups.archive import BackupDamaged, BackupReader, Kind, Record, count_entries
 from quorate.ops.backups.old_locks import OldLocks
-from quorate.ops.backups.retention import backups_in, last_saved
+from quorate.ops.backups.retention import backups_in, pick_newest
 from quorate.ops.cli.exits import Failure, reported_as
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
-from quorate.router.lineage import successor_id
+from quorate.router.lineage import make_successor_id
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.snapshots.backups import decode_state_end, decode_state_head
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, Part, decode_rows
-from quorate.shards.node.offline.recovering import sole_admission
-from quorate.shards.node.offline.restoring import Restored, Restoring, Wishes, slots_missing
+from quorate.shards.node.offline.recovering import encode_sole_admission
+from quorate.shards.node.offline.restoring import Restored, RestoreOptions, StoreRestorer, find_missing_slots
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
-from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_further_stores
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_extra_stores
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
@@ -66,7 +66,7 @@ class Group:
         self.digest: Final = xxhash.xxh3_128()
 
 
-class Reading:
+class BackupScan:
     """Reads a backup from the beginning to the end, and checks that its parts belong together."""
 
     def __init__(self, path: Path) -> None:
@@ -117,15 +117,15 @@ class Reading:
                 f"{self._reader.path} has rows of version {head.version}, and this release reads version "
                 f"{SNAPSHOT_VERSION}: use the release that wrote it"
             )
-        found = self._groups[group] = Group(group, head.slots)
-        return found
+        started_group = self._groups[group] = Group(group, head.slots)
+        return started_group
 
     def _check(self) -> None:
         path = self._reader.path
         self.removed.extend(one.group for one in self._groups.values() if not one.is_whole)
         for group in self.removed:
             del self._groups[group]
-        missing = slots_missing(one.slots for one in self._groups.values())
+        missing = find_missing_slots(one.slots for one in self._groups.values())
         if missing or SYSTEM_GROUP not in self._groups or not self._about:
             raise BackupDamaged(f"{path} lacks a part of the cluster")
 
@@ -149,42 +149,42 @@ class Reading:
         )
 
 
-def newest(path: Path) -> Path:
+def find_newest(path: Path) -> Path:
     """Returns the newest backup if ``path`` is a directory, and otherwise ``path`` itself. Raises Failure."""
     try:
         if not path.is_dir():
             return path
-        found = backups_in(path)
+        backups = backups_in(path)
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise Failure(f"cannot read {path}: {reason}; run this as the user who saved the backups") from None
-    if not found:
+    if not backups:
         raise Failure(f"there is no backup in {path}")
-    return last_saved(found)
+    return pick_newest(backups)
 
 
 def verify(path: Path) -> Summary:
     """Reads and checks a whole backup. Raises :class:`BackupDamaged`."""
-    reading = Reading(path)
+    reading = BackupScan(path)
     for _ in reading.steps():
         pass
     return reading.summary()
 
 
 def restore(
-    path: Path, data: Path, name: str, wishes: Wishes, *, lock_wait_s: float | None = None
+    path: Path, data: Path, name: str, wishes: RestoreOptions, *, lock_wait_s: float | None = None
 ) -> tuple[Summary, Restored]:
     """Creates the data directory of a single-node cluster from a backup. If that
     fails or is interrupted, the directory is left as it was. Raises :class:`BackupDamaged`, Failure."""
     existed, locks = data.exists(), OldLocks(lock_wait_s)
     with reported_as(Failure, DirectoryRefused, StoreDamaged):
         _remove_unfinished(data)
-        check_no_further_stores(data)
+        check_no_extra_stores(data)
         directory = StoreDirectory.open(data, name)
     try:
         directory.mark_unfinished(restores=True)
         summary, restored = _restore(path, directory, wishes, lock_wait_s)
-        locks.outlast(restored.lease_ms)
+        locks.wait_for_expiry(restored.lease_ms)
         directory.mark_finished()
     except BaseException as error:
         _clear(data)
@@ -201,10 +201,10 @@ def restore(
 
 
 def _restore(
-    path: Path, directory: StoreDirectory, wishes: Wishes, lock_wait_s: float | None
+    path: Path, directory: StoreDirectory, wishes: RestoreOptions, lock_wait_s: float | None
 ) -> tuple[Summary, Restored]:
     with closing(RocksStore.open(directory, OFFLINE)) as store:
-        summary, restored, admission = fill(
+        summary, restored, admission = fill_store(
             path, store, directory.name, directory.store_id, wishes, lock_wait_s=lock_wait_s
         )
         store.sync()
@@ -213,12 +213,17 @@ def _restore(
     return summary, restored
 
 
-def fill(
-    path: Path, store: RocksStore, name: str, store_id: bytes, wishes: Wishes, lock_wait_s: float | None
+def fill_store(
+    path: Path,
+    store: RocksStore,
+    name: str,
+    store_id: bytes,
+    wishes: RestoreOptions,
+    lock_wait_s: float | None,
 ) -> tuple[Summary, Restored, bytes]:
     """Fills an empty store from a backup, for the node ``name``. Also returns the node's admission to its
     cluster. Raises :class:`BackupDamaged`, :class:`StoreDamaged` and :class:`StoreFailed`."""
-    reading, restoring = Reading(path), Restoring(store, partial(time.sleep, _PAUSE_S))
+    reading, restoring = BackupScan(path), StoreRestorer(store, partial(time.sleep, _PAUSE_S))
     for group, rows in reading.steps():
         if rows:
             restoring.add(group.group, rows)
@@ -228,10 +233,10 @@ def fill(
         restoring.drop(removed)
     summary = reading.summary()
     now_s = time.time()
-    cluster_id = successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
+    cluster_id = make_successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
     restored = restoring.finish(name, store_id, cluster_id, now_s, wishes, lock_wait_s=lock_wait_s)
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
-    return summary, restored, sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
+    return summary, restored, encode_sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
 
 
 def _remove_unfinished(data: Path) -> None:

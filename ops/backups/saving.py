@@ -19,13 +19,13 @@ import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
 from quorate.ops.backups.cuts import Cut, CutLost, is_cut_needed
-from quorate.ops.backups.retention import PART_SUFFIX, next_backup, remove_old
+from quorate.ops.backups.retention import PART_SUFFIX, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import NEEDS_CUT, StateHead, decode_state_end, decode_state_head
-from quorate.shards.node.offline.restoring import slots_missing
+from quorate.shards.node.offline.restoring import find_missing_slots
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
 from quorate.shards.storage.store.small_file import sync_directory
@@ -40,7 +40,7 @@ moved."""
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
 
-Tell = Callable[[tuple[int, int]], object]
+ProgressCallback = Callable[[tuple[int, int]], object]
 """A progress callback. It receives (groups saved, total groups)."""
 
 
@@ -62,7 +62,7 @@ class _Lost(Exception):
 
 
 async def save(
-    client: Client, target: Path, *, keep: int | None = None, tell: Tell = lambda _: None
+    client: Client, target: Path, *, keep: int | None = None, tell: ProgressCallback = lambda _: None
 ) -> Saved:
     """Saves a backup to the file ``target``, or as a new file into the directory ``target``. Backups in a
     directory share the rows that have not changed. A file that exists is replaced once the new one is
@@ -72,16 +72,16 @@ async def save(
     transaction or none; see ``cuts.py``. ``keep``: how many backups the directory keeps. ``tell`` is called
     before each group. Raises Failure.
     """
-    with _destination(target) as (path, chunks):
+    with _open_destination(target) as (path, chunks):
         with _new_file(path) as file:
             writer = BackupWriter(file, chunks)
 
             async def add(kind: int, content: bytes) -> None:
                 writer.add(kind, content)
 
-            saving = Saving(client, add, tell)
+            job = BackupJob(client, add, tell)
             try:
-                await saving.run()
+                await job.run()
                 writer.end()
                 file.flush()
             except BaseException:
@@ -91,11 +91,11 @@ async def save(
             give_to_owner(target, lambda name: name == path.name)
         if chunks is not None and keep is not None:
             remove_old(target, keep, path)
-    return Saved(path, saving.groups, saving.entries, saving.size, writer.written_bytes)
+    return Saved(path, job.groups, job.entries, job.size, writer.written_bytes)
 
 
 @contextmanager
-def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
+def _open_destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
     """Yields the path of the new backup, and the directory of shared chunks or None. If ``target`` is a
     directory, it stays locked during the block."""
     if target.is_symlink():
@@ -105,17 +105,17 @@ def _destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
             raise Failure(f"{target} is a device or a pipe: save the backup to a file or a directory")
         yield (target.resolve() if target.is_symlink() else target), None
         return
-    with locked(target):
-        yield next_backup(target, time.time()), target / CHUNKS
+    with lock_directory(target):
+        yield next_backup_path(target, time.time()), target / CHUNKS
 
 
 @contextmanager
-def locked(directory: Path) -> Iterator[None]:
+def lock_directory(directory: Path) -> Iterator[None]:
     """Locks a directory, so that no other process saves or removes backups there. Raises Failure."""
-    refuse_links(directory, _is_of_backups)
+    refuse_links(directory, _is_lock_or_chunks)
     try:
         # Files that root creates here must stay usable for the directory owner's scheduled backups.
-        lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_of_backups))
+        lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_lock_or_chunks))
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
         raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
@@ -135,7 +135,7 @@ def locked(directory: Path) -> Iterator[None]:
         lock.release()
 
 
-def _is_of_backups(name: str) -> bool:
+def _is_lock_or_chunks(name: str) -> bool:
     """Whether saving or removing backups writes to this entry of their directory."""
     return name in ("lock", CHUNKS)
 
@@ -146,7 +146,7 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
     error it is deleted."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
     with open(open_to_write(part, os.O_WRONLY), "wb") as file:
-        if not _is_mine(file, part):
+        if not _try_lock(file, part):
             raise Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
         try:
             file.truncate()
@@ -161,7 +161,7 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
     sync_directory(path.parent)
 
 
-def _is_mine(file: BinaryIO, part: Path) -> bool:
+def _try_lock(file: BinaryIO, part: Path) -> bool:
     """Tries to lock the open file ``part``, and returns whether this process may write it. Without the lock,
     two writers could replace a good backup with a mixture of their data."""
     try:
@@ -174,14 +174,16 @@ def _is_mine(file: BinaryIO, part: Path) -> bool:
     return part.exists() and os.path.samestat(os.fstat(file.fileno()), part.stat())
 
 
-class Saving:
+class BackupJob:
     """Reads the cluster's groups into a backup."""
 
-    def __init__(self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Tell) -> None:
+    def __init__(
+        self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: ProgressCallback
+    ) -> None:
         """``add`` takes the kind and the content of each record."""
         self._client: Final = client
         self._add: Final = add
-        self._tell: Final = tell
+        self._report_progress: Final = tell
         self._heads: Final[dict[int, StateHead]] = {}
         self._sizes: Final[dict[int, tuple[int, int]]] = {}
         """Entries and bytes of each group."""
@@ -211,16 +213,16 @@ class Saving:
         needs_cut = await is_cut_needed(self._client, groups)
         if not needs_cut:
             try:
-                await self._one_by_one(groups)
+                await self._save_one_by_one(groups)
             except Failure as error:
                 if str(error) != NEEDS_CUT:
                     raise
                 needs_cut = True  # The cluster's first transaction across groups has just run.
         if needs_cut:
-            await self._together()
-        await self._group(SYSTEM_GROUP)
+            await self._save_from_cut()
+        await self._save_group(SYSTEM_GROUP)
 
-    async def _together(self) -> None:
+    async def _save_from_cut(self) -> None:
         """Saves the data groups from one cut. A group that an earlier attempt saved, and that has since been
         removed, stays in the file. It does no harm, since the cut has its slots at later epochs."""
         for tries in range(1, _TRIES_MAX + 1):
@@ -228,8 +230,8 @@ class Saving:
             try:
                 await cut.open(patience=tries)
                 for done, group in enumerate(sorted(cut.heads)):
-                    self._tell((done, len(cut.heads)))
-                    await self._group_of(cut, group)
+                    self._report_progress((done, len(cut.heads)))
+                    await self._save_group_from_cut(cut, group)
                 return
             except CutLost as error:
                 reason = str(error)
@@ -242,22 +244,22 @@ class Saving:
             UNAVAILABLE,
         )
 
-    async def _group_of(self, cut: Cut, group: int) -> None:
+    async def _save_group_from_cut(self, cut: Cut, group: int) -> None:
         try:
-            async with aclosing(_rows(partial(cut.piece, group))) as rows:
-                await self._store(group, rows)
+            async with aclosing(_read_rows(partial(cut.read_piece, group))) as rows:
+                await self._write_group(group, rows)
         except _Lost:
             raise CutLost(f"the cursor of group {group} was lost") from None
         if self._heads[group] != decode_state_head(cut.heads[group]):
             raise CutLost(f"a late request has opened group {group} again")
-        cut.finished(group)
+        cut.mark_saved(group)
 
-    async def _one_by_one(self, groups: set[int]) -> None:
+    async def _save_one_by_one(self, groups: set[int]) -> None:
         for _ in range(_TRIES_MAX):
             for done, group in enumerate(sorted(groups)):
-                self._tell((done, len(groups)))
-                await self._group(group)
-            missing = slots_missing(head.slots for head in self._heads.values())
+                self._report_progress((done, len(groups)))
+                await self._save_group(group)
+            missing = find_missing_slots(head.slots for head in self._heads.values())
             if not missing:
                 break
             # The missing slots moved from a group that was read after the move to one that was read before
@@ -267,12 +269,12 @@ class Saving:
         else:
             raise Failure("slots move between groups all the time: run `quorate pause`, and try again")
 
-    async def _group(self, group: int) -> None:
+    async def _save_group(self, group: int) -> None:
         for _ in range(_TRIES_MAX):
             read = partial(administer, self._client, "backup", group, secrets.randbits(62))
             try:
-                async with aclosing(_rows(read)) as rows:
-                    await self._store(group, rows)
+                async with aclosing(_read_rows(read)) as rows:
+                    await self._write_group(group, rows)
                 return
             except _Lost:  # The group has a new leader, so the transfer must start again.
                 await trio.sleep(_PAUSE_S)
@@ -282,7 +284,7 @@ class Saving:
                 return  # The group was removed, and other groups have its slots.
         raise Failure(f"the leader of group {group} changes all the time")
 
-    async def _store(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
+    async def _write_group(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
         """Saves the state of a group. Raises :class:`_Lost` if the transfer must start again."""
         _, head = await anext(rows)
         await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
@@ -299,7 +301,7 @@ class Saving:
                 chunk.append(row)
                 keys.append(key)
                 chunk_size += len(row)
-            if chunk and (not key or is_last(key, len(row), chunk_size)):
+            if chunk and (not key or is_chunk_boundary(key, len(row), chunk_size)):
                 digest.update(content := b"".join(chunk))
                 await self._add(Kind.ROWS, content)
                 count, size, entries = count + len(chunk), size + chunk_size, entries + count_entries(keys)
@@ -313,16 +315,16 @@ class Saving:
         self._sizes[group] = entries, size
 
 
-def is_last(key: bytes, size: int, chunk_size: int) -> bool:
+def is_chunk_boundary(key: bytes, size: int, chunk_size: int) -> bool:
     """Whether a chunk ends with this row. That depends mainly on the row's key and size, not on earlier rows,
     so later boundaries stay the same when some rows change."""
     if chunk_size < _CHUNK_BYTES_MIN:
         return False
-    drawn = xxhash.xxh3_64_intdigest(key) >> 32
-    return drawn * CHUNK_BYTES < size << 32 or chunk_size >= _CHUNK_BYTES_MAX
+    key_hash = xxhash.xxh3_64_intdigest(key) >> 32
+    return key_hash * CHUNK_BYTES < size << 32 or chunk_size >= _CHUNK_BYTES_MAX
 
 
-async def _rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def _read_rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """Yields the rows of a group's transfer, as key and encoded row. The first and the last one have an empty
     key, and carry the transfer's head and end instead of a row. ``read(n)`` returns the transfer's ``n``-th
     piece."""
@@ -334,19 +336,19 @@ async def _rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple
             raise _Lost
         number += 1
         buffer += piece
-        at = 0
-        while len(buffer) - at >= _ROW.size:
-            key_size, value_size = _ROW.unpack_from(buffer, at)
-            middle = at + _ROW.size + key_size
-            end = middle + value_size
+        offset = 0
+        while len(buffer) - offset >= _ROW.size:
+            key_size, value_size = _ROW.unpack_from(buffer, offset)
+            value_start = offset + _ROW.size + key_size
+            end = value_start + value_size
             if end > len(buffer):
                 break
             if key_size:
-                yield buffer[at + _ROW.size : middle], buffer[at:end]
+                yield buffer[offset + _ROW.size : value_start], buffer[offset:end]
             else:
-                yield b"", buffer[middle:end]
+                yield b"", buffer[value_start:end]
                 if not is_first:
                     return
             is_first = False
-            at = end
-        buffer = buffer[at:]
+            offset = end
+        buffer = buffer[offset:]

@@ -29,7 +29,7 @@ from quorate.shards.replica.system.records import setting_record
 from quorate.shards.replica.system.state import Setting
 from quorate.shards.storage.store.small_file import sync_directory
 
-LOOK_S: Final = 5.0
+POLL_S: Final = 5.0
 """How often a node checks whether a backup is due."""
 RETRY_S: Final = 600.0
 """A backup that failed is tried again after this time, or after the interval if that is shorter."""
@@ -129,22 +129,22 @@ class Schedule:
             ):
                 await self._save()
             is_missed = self._node.follows_cluster and _is_missed(self._plan, last, time.time())
-            missed_s = missed_s + LOOK_S if is_missed else 0.0
+            missed_s = missed_s + POLL_S if is_missed else 0.0
             if missed_s > patience_s:
                 missed_s = 0.0
                 await self._note_missed()
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
     async def _note_missed(self) -> None:
         """Records that the leader did not start a due backup. Tries only once, because by a retry another
         leader may have started one."""
         error = "the node that leads group 0 has not begun it; give every node the same `backup` setting"
         log.error(f"the scheduled backup failed: {error}")
-        outcome = self._begun()
+        outcome = self._new_backup_record()
         outcome.update({"error": error, "ended": outcome["began"]})
         await self._node.log(setting_record(Setting.BACKUP, outcome))
 
-    def _begun(self) -> Backup:
+    def _new_backup_record(self) -> Backup:
         last: Backup | None = self._node.settings.get(Setting.BACKUP)
         return {
             "node": self._name,
@@ -158,11 +158,11 @@ class Schedule:
         }
 
     async def _save(self) -> None:
-        outcome = self._begun()
+        outcome = self._new_backup_record()
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
             return  # Another node may be the leader by now.
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._until_replaced, nursery.cancel_scope)
+            nursery.start_soon(self._cancel_if_replaced, nursery.cancel_scope)
             async with trio.open_nursery() as saving:
                 saving.start_soon(self._note_overdue, outcome.copy())
                 saved, error = await self._run_command()
@@ -177,14 +177,14 @@ class Schedule:
                 log.info("saved a backup", path=outcome["path"], bytes=outcome["bytes"], seconds=took_s)
             else:
                 log.error(f"the scheduled backup failed after {took_s} s: {error}")
-            await self._note(outcome)
+            await self._log_outcome(outcome)
             nursery.cancel_scope.cancel()
 
-    async def _note(self, outcome: Backup) -> None:
+    async def _log_outcome(self, outcome: Backup) -> None:
         while await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:  # noqa: ASYNC110
             await trio.sleep(_PAUSE_S)  # Wait for group 0 to elect a leader.
 
-    async def _note_overdue(self, begun: Backup) -> None:
+    async def _note_overdue(self, record: Backup) -> None:
         """Records an error once the backup has run for a whole interval and delays the next one. The backup
         continues, since it may only be slow."""
         await trio.sleep(self._plan.every_s)
@@ -193,9 +193,9 @@ class Schedule:
             f"{self._plan.directory} answers, and restart {self._name} or choose a longer interval"
         )
         log.error(f"the scheduled backup is overdue: {error}")
-        await self._note({**begun, "error": error})
+        await self._log_outcome({**record, "error": error})
 
-    async def _until_replaced(self, scope: trio.CancelScope) -> None:
+    async def _cancel_if_replaced(self, scope: trio.CancelScope) -> None:
         """Cancels this backup when another node starts its own, which it does if it considers this node
         down."""
         while True:
@@ -211,9 +211,9 @@ class Schedule:
             await trio.to_thread.run_sync(_create, self._plan.directory, abandon_on_cancel=True)
         except OSError as error:
             return {}, f"cannot create {self._plan.directory}: {(error.strerror or str(error)).lower()}"
-        lower = shutil.which("nice")
+        nice_path = shutil.which("nice")
         command = [
-            *([] if lower is None else [lower, "-n", "10"]),
+            *([] if nice_path is None else [nice_path, "-n", "10"]),
             sys.executable,
             "-P",
             "-c",
@@ -233,14 +233,14 @@ class Schedule:
                 command += [f"--tls-{flag}", str(file)]
         try:
             # The system closes the pipe when this process ends, also by SIGKILL.
-            theirs, ours = os.pipe()
-            with open(theirs, "rb") as stdin, open(ours, "wb"):  # noqa: ASYNC230 - they are open already
-                done = await trio.run_process(
+            read_end, write_end = os.pipe()
+            with open(read_end, "rb") as stdin, open(write_end, "wb"):  # noqa: ASYNC230 - they are open already
+                process = await trio.run_process(
                     command, capture_stdout=True, capture_stderr=True, check=False, stdin=stdin
                 )
         except OSError as error:
             return {}, f"cannot start another process: {(error.strerror or str(error)).lower()}"
-        if done.returncode:
-            said = " ".join(done.stderr.decode(errors="replace").split())
-            return {}, (said or f"exit code {done.returncode}")[-ERROR_CHARS_MAX:]
-        return json.loads(done.stdout), None
+        if process.returncode:
+            stderr_text = " ".join(process.stderr.decode(errors="replace").split())
+            return {}, (stderr_text or f"exit code {process.returncode}")[-ERROR_CHARS_MAX:]
+        return json.loads(process.stdout), None

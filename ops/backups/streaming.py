@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from quorate.ops.backups.archive import BackupWriter, padding
-from quorate.ops.backups.saving import Saving
+from quorate.ops.backups.archive import BackupWriter, make_padding
+from quorate.ops.backups.saving import BackupJob
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Unavailable
 from quorate.router.client.client import Client
@@ -21,7 +21,7 @@ async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]
     buffer, digest = io.BytesIO(), hashlib.sha256()
     writer = BackupWriter(buffer)
 
-    def written(write: Callable[[], object]) -> bytes:
+    def capture_output(write: Callable[[], object]) -> bytes:
         write()
         data = buffer.getvalue()
         buffer.seek(0)
@@ -31,12 +31,12 @@ async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]
 
     async def add(kind: int, content: bytes) -> None:
         # Compress in a thread, so that the node keeps serving.
-        await send(await trio.to_thread.run_sync(written, lambda: writer.add(kind, content)))
+        await send(await trio.to_thread.run_sync(capture_output, lambda: writer.add(kind, content)))
 
     try:
-        await Saving(client, add, lambda _: None).run()
+        await BackupJob(client, add, lambda _: None).run()
     except Failure as failure:
         raise Unavailable(f"the backup failed: {failure}") from None
     writer.end()
-    await send(written(lambda: buffer.write(padding(writer.written_bytes))))
+    await send(capture_output(lambda: buffer.write(make_padding(writer.written_bytes))))
     return digest.digest()

@@ -47,52 +47,52 @@ def read_by(parse: Callable[[str], T], shown: str) -> Parameter:
     return Parameter(read=parse, value=shown)
 
 
-def _positive(text: str) -> int:
+def _parse_positive(text: str) -> int:
     number = parse_whole(text)
     if number < 1:
         raise ValueError(f"{text}: expected a number above 0")
     return number
 
 
-def _seconds_or_zero(text: str) -> float:
+def _parse_seconds_or_zero(text: str) -> float:
     return 0.0 if text in ("0", "0s") else parse_seconds(text)
 
 
-def _words(text: str) -> tuple[str, ...]:
+def _parse_words(text: str) -> tuple[str, ...]:
     words = tuple(part.strip() for part in text.split(","))
     if not all(words):
         raise ValueError(f"{text!r}: expected names separated by commas")
     return words
 
 
-def _numbers(text: str) -> tuple[int, ...]:
+def _parse_numbers(text: str) -> tuple[int, ...]:
     return tuple(parse_whole(part) for part in text.split(","))
 
 
-def _counts(text: str) -> tuple[int, ...]:
-    return tuple(_positive(part) for part in text.split(","))
+def _parse_counts(text: str) -> tuple[int, ...]:
+    return tuple(_parse_positive(part) for part in text.split(","))
 
 
-def _whole_or_auto(text: str) -> int | str:
+def _parse_whole_or_auto(text: str) -> int | str:
     try:
         return text if text == "auto" else parse_whole(text)
     except ValueError as error:
         raise ValueError(f"{error}; expected a number, or auto") from None
 
 
-def _counts_or_auto(text: str) -> tuple[int | str, ...]:
-    return tuple(part if part == "auto" else _positive(part) for part in text.split(","))
+def _parse_counts_or_auto(text: str) -> tuple[int | str, ...]:
+    return tuple(part if part == "auto" else _parse_positive(part) for part in text.split(","))
 
 
-def _ranges(text: str) -> tuple[tuple[int, int], ...]:
-    found = []
+def _parse_ranges(text: str) -> tuple[tuple[int, int], ...]:
+    ranges = []
     for part in text.split(","):
         first, _, last = part.strip().partition("-")
-        found.append((parse_whole(first), parse_whole(last or first)))
-    return tuple(found)
+        ranges.append((parse_whole(first), parse_whole(last or first)))
+    return tuple(ranges)
 
 
-def _rate(text: str) -> float:
+def _parse_rate(text: str) -> float:
     try:
         rate = float(text)
     except ValueError:
@@ -102,44 +102,44 @@ def _rate(text: str) -> float:
     return rate
 
 
-def _revision(text: str) -> int:
+def _parse_revision(text: str) -> int:
     number = parse_whole(text)
     if number < 0:
         raise ValueError(f"{text}: a revision cannot be negative")
     return number
 
 
-def _filled(text: str) -> str:
+def _parse_non_empty(text: str) -> str:
     if not text:
         raise ValueError("an empty value would mean everything; leave it out for that")
     return text
 
 
-def _cluster(text: str) -> str:
+def _parse_cluster(text: str) -> str:
     if not text:
         raise ValueError("an empty value names no cluster; name one, or leave the option out for the default")
     return text
 
 
-def _target(text: str) -> Path:
+def _parse_target(text: str) -> Path:
     if not text:
         raise ValueError("an empty name is no file or directory; name one, as . for the current directory")
     return Path(text)
 
 
-def _destination(text: str) -> Path:
+def _parse_destination(text: str) -> Path:
     if text.endswith("/") and not Path(text).is_dir():  # Path drops the slash, and a file would be written.
         raise ValueError(f"there is no directory {text}; create it, or name a file")
-    return _target(text)
+    return _parse_target(text)
 
 
-def _file(text: str) -> Path:
+def _parse_file(text: str) -> Path:
     if not text:
         raise ValueError("an empty name is no file; name one, or leave the option out for the default")
     return Path(text)
 
 
-FILLED: Final = Parameter(read=_filled)
+NON_EMPTY: Final = Parameter(read=_parse_non_empty)
 """Rejects an empty value. For arguments that narrow a command, which an unset shell variable must not widen
 to everything."""
 
@@ -150,33 +150,33 @@ Condition = Parameter(group=CONDITIONS)
 
 Whole = Annotated[int, read_by(parse_whole, "N")]
 """A whole number of 64 bits."""
-Positive = Annotated[int, read_by(_positive, "N")]
-Words = Annotated[tuple[str, ...], read_by(_words, "NAME,…")]
-Numbers = Annotated[tuple[int, ...], read_by(_numbers, "N,…")]
-Counts = Annotated[tuple[int, ...], read_by(_counts, "N,…")]
+Positive = Annotated[int, read_by(_parse_positive, "N")]
+Words = Annotated[tuple[str, ...], read_by(_parse_words, "NAME,…")]
+Numbers = Annotated[tuple[int, ...], read_by(_parse_numbers, "N,…")]
+Counts = Annotated[tuple[int, ...], read_by(_parse_counts, "N,…")]
 """Numbers above 0."""
-WholeOrAuto = Annotated[int | Literal["auto"], read_by(_whole_or_auto, "N|auto")]
-CountsOrAuto = Annotated[tuple[int | str, ...], read_by(_counts_or_auto, "N|auto,…")]
-Ranges = Annotated[tuple[tuple[int, int], ...], read_by(_ranges, "N-M,…")]
+WholeOrAuto = Annotated[int | Literal["auto"], read_by(_parse_whole_or_auto, "N|auto")]
+CountsOrAuto = Annotated[tuple[int | str, ...], read_by(_parse_counts_or_auto, "N|auto,…")]
+Ranges = Annotated[tuple[tuple[int, int], ...], read_by(_parse_ranges, "N-M,…")]
 """Numbers and ranges of numbers."""
-Rate = Annotated[float, read_by(_rate, "N")]
-Revision = Annotated[int, read_by(_revision, "N")]
+Rate = Annotated[float, read_by(_parse_rate, "N")]
+Revision = Annotated[int, read_by(_parse_revision, "N")]
 Seconds = Annotated[float, read_by(parse_seconds, "DURATION"), Parameter(show_default=show_seconds)]
-SecondsOrZero = Annotated[float, read_by(_seconds_or_zero, "DURATION")]
-Directory = Annotated[Path, Parameter(metavar="DIR", read=_target)]
+SecondsOrZero = Annotated[float, read_by(_parse_seconds_or_zero, "DURATION")]
+Directory = Annotated[Path, Parameter(metavar="DIR", read=_parse_target)]
 """A directory. An empty name, as from an unset shell variable, is an error and does not mean the current
 directory."""
-Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_target)]
+Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_parse_target)]
 """A directory or a file. An empty name is an error."""
-Destination = Annotated[Path, Parameter(metavar="DIR|FILE", read=_destination)]
+Destination = Annotated[Path, Parameter(metavar="DIR|FILE", read=_parse_destination)]
 """A directory that exists, or a file to write."""
-GivenFile = Annotated[Path, read_by(_file, "FILE")]
+GivenFile = Annotated[Path, read_by(_parse_file, "FILE")]
 """A credentials file, such as a certificate or token. An empty name is an error rather than the default."""
-GivenFileName = Annotated[str, read_by(lambda text: str(_file(text)), "FILE")]
+GivenFileName = Annotated[str, read_by(lambda text: str(_parse_file(text)), "FILE")]
 """Like ``GivenFile``, but parsed to a ``str`` instead of a ``Path``."""
 NodeName = Annotated[str, Parameter(offers="node")]
 ContextName = Annotated[str, Parameter(metavar="NAME", offers="context")]
-GivenCluster = Parameter(read=_cluster)
+GivenCluster = Parameter(read=_parse_cluster)
 """For options that select the cluster. Rejects an empty value, which must not fall back to the default
 cluster."""
 PrimitiveName = Annotated[str, Parameter(offers="primitive")]
@@ -188,7 +188,7 @@ NamespaceName = Annotated[str, Parameter(offers="namespace")]
 HostPort = Annotated[str, Parameter(metavar="HOST:PORT")]
 Flag = bool
 KeyArgument = Annotated[Key, Meaning.KEY]
-Prefix = Annotated[KeyArgument, FILLED]
+Prefix = Annotated[KeyArgument, NON_EMPTY]
 """A prefix of keys."""
 ValueArgument = Annotated[Any, Meaning.VALUE]
 CommandLine = Annotated[str, Parameter(metavar="-- COMMAND ...")]

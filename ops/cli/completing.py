@@ -21,7 +21,7 @@ _COMMAND_FOLLOWS: Final = "-- "
 """The prefix of the placeholder that stands for another program's command line."""
 _NAME: Final = "name"
 """The argument that names a primitive, in the commands of a type."""
-_TYPES: Final = {found.commands: found.name for found in TYPES}
+_TYPES: Final = {type_info.commands: type_info.name for type_info in TYPES}
 _SAFE: Final = frozenset("_@%+=:,./-")
 """Punctuation that means nothing to bash, wherever it stands in a word."""
 
@@ -52,7 +52,7 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
     """Returns the completions for the word ``current``, which follows ``words``. They are not filtered by the
     prefix typed so far."""
     words = list(words[1:] if words[:1] == ["help"] else words)
-    app, command, rest = program, Command(_bare, program.name), []
+    app, command, rest = program, Command(_placeholder_command, program.name), []
     while words:
         word = words.pop(0)
         if word in GLOBAL_OPTIONS:
@@ -63,31 +63,36 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
         elif word not in app:
             return Offer()
         else:
-            found = app.open(word)
-            if not isinstance(found, App):
-                offered = _in_command(Command(found, word), [*rest, *words], current)
-                if offered.names_of == _NAME:
-                    offered.names_of = _TYPES.get(app.name, "")
-                return offered
-            app = found
-    offered = _in_command(command, rest, current)
-    if not offered.words and not offered.files and not offered.names_of and not is_option(current):
-        offered.words = [Word(name, app.about(name)) for name in app]
-    return offered
+            target = app.open(word)
+            if not isinstance(target, App):
+                completions = _complete_in_command(Command(target, word), [*rest, *words], current)
+                if completions.names_of == _NAME:
+                    completions.names_of = _TYPES.get(app.name, "")
+                return completions
+            app = target
+    completions = _complete_in_command(command, rest, current)
+    if (
+        not completions.words
+        and not completions.files
+        and not completions.names_of
+        and not is_option(current)
+    ):
+        completions.words = [Word(name, app.describe_command(name)) for name in app]
+    return completions
 
 
-def _bare(*, common: CommonOptions) -> None:
+def _placeholder_command(*, common: CommonOptions) -> None:
     """A command with only the common options. Completion uses it until the real command's name is typed."""
 
 
-def _in_command(command: Command, words: Sequence[str], current: str) -> Offer:
-    offered = Offer()
-    given: list[Argument] = []
+def _complete_in_command(command: Command, words: Sequence[str], current: str) -> Offer:
+    completions = Offer()
+    used_options: list[Argument] = []
     position, is_verbatim = 0, False
     pending: Argument | None = None
     for word in words:
         if pending is not None:
-            offered.options[pending.field] = word
+            completions.options[pending.field] = word
             pending = None
         elif word == "--" and not is_verbatim:
             is_verbatim = True
@@ -97,48 +102,52 @@ def _in_command(command: Command, words: Sequence[str], current: str) -> Offer:
             name, text = command.split(word)
             option = command.options.get(name)
             if option is not None:
-                given.append(option)
+                used_options.append(option)
                 if text is not None:
-                    offered.options[option.field] = text
+                    completions.options[option.field] = text
                 elif not option.flag:
                     pending = option
     if pending is not None:
-        _add_values(offered, pending)
+        _add_values(completions, pending)
     elif is_verbatim or not current.startswith("-"):
-        _add_arguments(offered, command, position, is_verbatim=is_verbatim)
+        _add_arguments(completions, command, position, is_verbatim=is_verbatim)
     elif "=" in current:
         name, _ = command.split(current)
         if name in command.options:
-            offered.before = f"{current.partition('=')[0]}="
-            _add_values(offered, command.options[name])
+            completions.before = f"{current.partition('=')[0]}="
+            _add_values(completions, command.options[name])
     else:
-        offered.words = list(_option_names(command, given))
-    return offered
+        completions.words = list(_option_names(command, used_options))
+    return completions
 
 
-def _add_arguments(offered: Offer, command: Command, position: int, *, is_verbatim: bool) -> None:
+def _add_arguments(completions: Offer, command: Command, position: int, *, is_verbatim: bool) -> None:
     if position >= len(command.arguments) and not (command.arguments and command.arguments[-1].many):
         return
-    one = command.arguments[min(position, len(command.arguments) - 1)]
-    if one.metavar.startswith(_COMMAND_FOLLOWS):
-        offered.files = is_verbatim
-        offered.words = [] if is_verbatim else [Word("--", "then a command")]
+    argument = command.arguments[min(position, len(command.arguments) - 1)]
+    if argument.metavar.startswith(_COMMAND_FOLLOWS):
+        completions.files = is_verbatim
+        completions.words = [] if is_verbatim else [Word("--", "then a command")]
     else:
-        _add_values(offered, one)
+        _add_values(completions, argument)
 
 
-def _add_values(offered: Offer, one: Argument) -> None:
-    offered.words = [Word(choice) for choice in one.choices]
-    offered.files = one.type is Path or one.metavar in ("DIR", "FILE")
-    offered.names_of = one.offers or (_NAME if one.positional and one.field == _NAME else "")
+def _add_values(completions: Offer, argument: Argument) -> None:
+    completions.words = [Word(choice) for choice in argument.choices]
+    completions.files = argument.type is Path or argument.metavar in ("DIR", "FILE")
+    completions.names_of = argument.offers or (
+        _NAME if argument.positional and argument.field == _NAME else ""
+    )
 
 
-def _option_names(command: Command, given: Sequence[Argument]) -> Iterator[Word]:
+def _option_names(command: Command, used_options: Sequence[Argument]) -> Iterator[Word]:
     helps = helps_of(command)
-    exclusive = {one.group for one in given if one.group.exclusive}
-    for one in dict.fromkeys(command.options.values()):
-        if (one not in given and one.group not in exclusive) or one.repeats:
-            yield Word(max(one.names, key=len), helps.get(one.field, "").partition(". ")[0].removesuffix("."))
+    exclusive = {one.group for one in used_options if one.group.exclusive}
+    for option in dict.fromkeys(command.options.values()):
+        if (option not in used_options and option.group not in exclusive) or option.repeats:
+            yield Word(
+                max(option.names, key=len), helps.get(option.field, "").partition(". ")[0].removesuffix(".")
+            )
     yield Word("--help", summary(_help))
 
 
@@ -186,10 +195,10 @@ def read_line(line: str) -> Line:
     return Line(words, state)
 
 
-def quoted(text: str, state: str) -> str:
+def quote_for_bash(text: str, state: str) -> str:
     """Returns ``text`` escaped for insertion in bash, where ``state`` is the quoting state at the cursor."""
     if state.endswith("\\"):
-        return text[:1] + quoted(text[1:], state[:-1])
+        return text[:1] + quote_for_bash(text[1:], state[:-1])
     if state == "'":
         return text.replace("'", "'\\''")
     if state == '"':

@@ -59,20 +59,20 @@ class Contexts:
 
     def get(self, name: str) -> Context:
         """The context ``name``. Raises Failure (not found)."""
-        found = self.named.get(name.strip().lower())
-        if found is None:
+        context = self.named.get(name.strip().lower())
+        if context is None:
             known = ", ".join(one.name for one in self.named.values())
             hint = f"the contexts are {known}" if known else "`quorate context add NAME URL` adds one"
             raise Failure(f"there is no context {name!r}; {hint}", NOT_FOUND)
-        return found
+        return context
 
 
 def contexts_file() -> Path:
     """Returns the path of ``contexts.toml``, whether or not it exists. The path is relative if the user has
     no home directory."""
-    given = os.environ.get("XDG_CONFIG_HOME", "")
+    config_home = os.environ.get("XDG_CONFIG_HOME", "")
     # The XDG specification tells programs to ignore relative paths.
-    folder = given if os.path.isabs(given) else os.path.expanduser("~/.config")
+    folder = config_home if os.path.isabs(config_home) else os.path.expanduser("~/.config")
     return Path(folder, "quorate", "contexts.toml")
 
 
@@ -85,37 +85,34 @@ def check_context_name(name: str) -> str:
 
 def read_contexts() -> Contexts:
     """Reads the user's contexts, which are empty if there is no file. Raises Failure."""
-    path, found = contexts_file(), Contexts()
+    path, contexts = contexts_file(), Contexts()
     if not path.is_absolute() or not os.path.exists(path):
-        return found
-    from quorate.ops.cli.toml_files import (  # Slow to import, and rarely needed.
-        key_of,
-        read_table,
-    )
+        return contexts
+    from quorate.ops.cli.toml_files import normalize_key, read_table  # Slow to import, and rarely needed.
 
-    for written, value in read_table(path).items():
-        key = key_of(written)
+    for raw_key, value in read_table(path).items():
+        key = normalize_key(raw_key)
         if key == "current" and isinstance(value, str):
-            found.current = value.strip()
+            contexts.current = value.strip()
         elif key == "contexts" and isinstance(value, dict):
             for name, settings in value.items():
-                found.named[name.strip().lower()] = _context(path, name.strip(), settings)
+                contexts.named[name.strip().lower()] = _parse_context(path, name.strip(), settings)
         else:
-            raise Failure(f'{path}: expected current = "NAME" and tables [contexts.NAME], not {written!r}')
-    return found
+            raise Failure(f'{path}: expected current = "NAME" and tables [contexts.NAME], not {raw_key!r}')
+    return contexts
 
 
-def _context(path: Path, name: str, settings: Any) -> Context:
+def _parse_context(path: Path, name: str, settings: Any) -> Context:
     where = f"{path}: [contexts.{name}]"
     if not isinstance(settings, Mapping):
         raise Failure(f'{where} is not a table with a line url = "quorate://HOST:PORT"')
     values: dict[str, str] = {}
-    for written, value in settings.items():
-        key = _KEYS.get(written.strip().lower().replace("_", "-"))
+    for raw_key, value in settings.items():
+        key = _KEYS.get(raw_key.strip().lower().replace("_", "-"))
         if key is None:
-            raise Failure(f"{where}: unknown key {written!r}; the keys are {', '.join(_KEYS)}")
+            raise Failure(f"{where}: unknown key {raw_key!r}; the keys are {', '.join(_KEYS)}")
         if not isinstance(value, str):
-            raise Failure(f"{where}: {written} = {value!r}: expected text in quotes")
+            raise Failure(f"{where}: {raw_key} = {value!r}: expected text in quotes")
         is_file = key != "url" and value.strip()
         values[key] = str(path.parent / Path(value.strip()).expanduser()) if is_file else value.strip()
     if not values.get("url"):
@@ -124,7 +121,7 @@ def _context(path: Path, name: str, settings: Any) -> Context:
 
 
 @contextmanager
-def changing_contexts() -> Iterator[Contexts]:
+def edit_contexts() -> Iterator[Contexts]:
     """Yields the user's contexts for editing, and saves them at the end of the block. A lock makes other
     processes' edits wait meanwhile."""
     path = contexts_file()
@@ -145,12 +142,12 @@ def _save(path: Path, contexts: Contexts) -> None:
     """Replaces the file as a whole, so that another process never reads a part of it."""
     lines = [_HEAD]
     if contexts.current:
-        lines.append(f"current = {_quoted(contexts.current)}\n")
-    for one in contexts.named.values():
-        lines.append(f"\n[contexts.{_quoted(one.name)}]\n")
+        lines.append(f"current = {_to_toml_string(contexts.current)}\n")
+    for context in contexts.named.values():
+        lines.append(f"\n[contexts.{_to_toml_string(context.name)}]\n")
         for key, name in _KEYS.items():
-            if (value := getattr(one, name)) is not None:
-                lines.append(f"{key} = {_quoted(value)}\n")
+            if (value := getattr(context, name)) is not None:
+                lines.append(f"{key} = {_to_toml_string(value)}\n")
     part = path.with_name(f".{path.name}.part")
     part.unlink(missing_ok=True)  # A process that was killed may have left it.
     try:
@@ -163,7 +160,7 @@ def _save(path: Path, contexts: Contexts) -> None:
         part.unlink(missing_ok=True)
 
 
-def _quoted(text: str) -> str:
+def _to_toml_string(text: str) -> str:
     """Returns ``text`` as a TOML string. That is the same as a JSON string, except that DEL must be
     escaped."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

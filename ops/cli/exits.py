@@ -24,7 +24,7 @@ from quorate.primitives.errors import (
     Unavailable,
 )
 from quorate.router.lines import ERROR, NOTICE, write_line
-from quorate.router.tokens import without_passwords
+from quorate.router.tokens import redact_passwords
 
 DONE: Final = 0
 FAILED: Final = 1
@@ -81,7 +81,7 @@ def trying_to(action: str) -> Iterator[None]:
 
 def notice(text: str, priority: int = NOTICE) -> None:
     """Prints ``quorate: text`` to standard error, or drops it if that would fail or block."""
-    write_line(sys.stderr, f"quorate: {without_passwords(text)}", priority)
+    write_line(sys.stderr, f"quorate: {redact_passwords(text)}", priority)
 
 
 def done_if(is_found: object, otherwise: str) -> int:
@@ -106,43 +106,43 @@ _CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
 )
 
 
-def leaf(error: BaseException) -> BaseException:
+def pick_main_error(error: BaseException) -> BaseException:
     """Returns the most important exception in an exception group: an invariant violation, then an interrupt,
     then the first that is not a cancellation."""
-    found: list[BaseException] = []
+    leaves: list[BaseException] = []
     pending: list[BaseException] = [error]
     while pending:
-        one = pending.pop(0)
-        if isinstance(one, BaseExceptionGroup):
-            pending[:0] = one.exceptions
+        exception = pending.pop(0)
+        if isinstance(exception, BaseExceptionGroup):
+            pending[:0] = exception.exceptions
         else:
-            found.append(one)
+            leaves.append(exception)
     for kind in (InvariantViolation, KeyboardInterrupt):
-        for one in found:
-            if isinstance(one, kind):
-                return one
-    return next((one for one in found if not isinstance(one, trio.Cancelled)), error)
+        for exception in leaves:
+            if isinstance(exception, kind):
+                return exception
+    return next((one for one in leaves if not isinstance(one, trio.Cancelled)), error)
 
 
 def explain(error: BaseException) -> tuple[int, str]:
     """The exit code and the message for ``error``; the message may be empty."""
-    error = leaf(error)
+    error = pick_main_error(error)
     if isinstance(error, Failure):
         return error.code, str(error)
     if isinstance(error, SystemExit):
         return error.code if isinstance(error.code, int) else FAILED, ""
     for kind, code in _CODES:
         if isinstance(error, kind):
-            return code, "" if code in (INTERRUPTED, BROKEN_PIPE) else _as_option(one_line(error))
+            return code, "" if code in (INTERRUPTED, BROKEN_PIPE) else _use_option_names(one_line(error))
     if isinstance(error, (OSError, ModuleNotFoundError)):
         return FAILED, one_line(error)
     return FAILED, f"internal error: {type(error).__name__}: {one_line(error)}"
 
 
-def _as_option(text: str) -> str:
+def _use_option_names(text: str) -> str:
     """Rewrites Python arguments in an error's text as command-line options: ``name=True`` becomes
     ``--name``."""
-    return _ARGUMENT.sub(lambda found: "--" + found[1].replace("_", "-"), text)
+    return _ARGUMENT.sub(lambda match: "--" + match[1].replace("_", "-"), text)
 
 
 def one_line(error: BaseException) -> str:

@@ -21,37 +21,39 @@ _NAMES_MAX: Final = 26
 def help_of(found: App | Command, path: str) -> str:
     """Returns the help text of the command or group ``found``. ``path`` is its full name."""
     width = min(shutil.get_terminal_size().columns, WIDTH_MAX)
-    parts = _group(found, path, width) if isinstance(found, App) else _command(found, width)
+    parts = _format_group(found, path, width) if isinstance(found, App) else _format_command(found, width)
     return "\n\n".join(parts) + "\n"
 
 
-def _group(app: App, path: str, width: int) -> Iterator[str]:
+def _format_group(app: App, path: str, width: int) -> Iterator[str]:
     yield f"Usage: {path} COMMAND ..."
     yield "\n".join(wrap(app.help, width))
-    room = _room(app)
+    names_width = _column_width(app)
     for section, names in app.sections.items():
-        yield _section(section, "", [(name, app.about(name)) for name in names], width, room)
+        yield _format_section(
+            section, "", [(name, app.describe_command(name)) for name in names], width, names_width
+        )
     if app.notes:
         yield "\n".join(wrap(app.notes, width))
     yield f"'{path} COMMAND --help' explains a command."
 
 
-def _command(command: Command, width: int) -> Iterator[str]:
+def _format_command(command: Command, width: int) -> Iterator[str]:
     text, _ = read_doc(command.function.__doc__ or "")
     helps = helps_of(command)
     yield f"Usage: {command.usage.replace(command.path, f'{command.path} [OPTIONS]', 1)}"
     yield from ("\n".join(wrap(paragraph, width)) for paragraph in text.split("\n\n"))
     groups: dict[Group, list[tuple[str, str]]] = {}
-    for one in dict.fromkeys([*command.arguments, *command.options.values()]):
-        names = one.metavar if one.positional else ", ".join(sorted(one.names, key=len))
-        value = "" if one.positional or one.flag else f" {one.metavar}"
-        default = default_of(one)
-        row = f"{names}{value}", helps.get(one.field, "") + (f" Default: {default}" if default else "")
+    for argument in dict.fromkeys([*command.arguments, *command.options.values()]):
+        names = argument.metavar if argument.positional else ", ".join(sorted(argument.names, key=len))
+        value = "" if argument.positional or argument.flag else f" {argument.metavar}"
+        default = default_of(argument)
+        row = f"{names}{value}", helps.get(argument.field, "") + (f" Default: {default}" if default else "")
         if row[1]:
-            groups.setdefault(one.group, []).append(row)
+            groups.setdefault(argument.group, []).append(row)
     for group in sorted(groups, key=lambda group: group.sort_key):
         rows = groups[group]
-        yield _section(group.name, group.help, rows, width, _room(names for names, _ in rows))
+        yield _format_section(group.name, group.help, rows, width, _column_width(names for names, _ in rows))
 
 
 def helps_of(command: Command) -> dict[str, str]:
@@ -69,19 +71,23 @@ def default_of(one: Argument) -> str:
     return one.show_default(one.default) if callable(one.show_default) else str(one.default)
 
 
-def _room(names: Iterable[str]) -> int:
+def _column_width(names: Iterable[str]) -> int:
     """Returns the width of a column with these names, ignoring names longer than ``_NAMES_MAX``."""
     return max((len(name) for name in names if len(name) <= _NAMES_MAX), default=_NAMES_MAX)
 
 
-def _section(title: str, help: str, rows: Sequence[tuple[str, str]], width: int, room: int) -> str:
+def _format_section(
+    title: str, help: str, rows: Sequence[tuple[str, str]], width: int, names_width: int
+) -> str:
     lines = [f"{title}:" if not help else f"{title} ({help}):"]
     for names, text in rows:
-        wrapped = wrap(text, max(20, width - room - 4)) or [""]
-        if len(names) > room:
+        wrapped = wrap(text, max(20, width - names_width - 4)) or [""]
+        if len(names) > names_width:
             lines.append(f"  {names}")
             names = ""
-        lines += [f"  {'' if at else names:{room}}  {part}".rstrip() for at, part in enumerate(wrapped)]
+        lines += [
+            f"  {'' if index else names:{names_width}}  {part}".rstrip() for index, part in enumerate(wrapped)
+        ]
     return "\n".join(lines)
 
 
@@ -104,8 +110,8 @@ def _fields(bundle: type[Any]) -> dict[str, str]:
     body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
     assert isinstance(body, ast.ClassDef)
     base = bundle.__mro__[1]
-    found = _fields(base) if is_dataclass(base) else {}
+    docs = _fields(base) if is_dataclass(base) else {}
     for field, text in pairwise(body.body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
-            found[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())
-    return found
+            docs[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())
+    return docs

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.ops.cli.program import App, Command, UnknownOption, is_option
 from quorate.primitives.registry import TYPES
 
-_ALIKE: Final = (
+_SYNONYMS: Final = (
     ("items", "ls", "list", "show", "all", "keys", "members", "scan", "range", "entries", "elements"),
     ("remove", "delete", "rm", "del", "erase", "unset", "end", "discard", "drop", "destroy", "srem", "hdel"),
     ("get", "read", "show", "cat", "fetch", "peek", "print", "info", "describe", "leader", "hget", "lindex"),
@@ -29,48 +29,52 @@ _ALIKE: Final = (
     ("status", "health", "ping", "endpoint", "nodes", "members"),
 )
 """Synonyms, including the names that other tools use. Earlier ones in a line are suggested first."""
-_GROUPS: Final = tuple(found.commands for found in TYPES)
+_GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
 """The groups of commands for the types of primitives."""
 _SHOWN_MAX: Final = 3
 
 
-def unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
+def explain_unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
     """Returns the error message, with suggestions, for a ``word`` that is not a command of ``app``. ``path``
     is the group's full name."""
     if is_option(word):
         return f"unknown option {word}; options come after a command, and {path} --help lists the commands"
-    usages = _in_groups(program, path, word, rest) if app is program else _in_group(program, app, path, word)
+    usages = (
+        _suggest_top_level(program, path, word, rest)
+        if app is program
+        else _suggest_in_group(program, app, path, word)
+    )
     if usages:
         return f"there is no command {path} {word}; did you mean {', or '.join(usages)}?"
     return f"there is no command {path} {word}; the commands are {', '.join(sorted(app))}"
 
 
-def _in_group(program: App, app: App, path: str, word: str) -> list[str]:
+def _suggest_in_group(program: App, app: App, path: str, word: str) -> list[str]:
     """Returns suggestions for an unknown command of a group: a similar command of that group, a command of
     ``quorate primitive``, or a command named like the group, as for ``quorate set A B``."""
-    usages = [_usage(app, path, name) for name in _meant(app, word)[:1]]
+    usages = [_usage(app, path, name) for name in _find_similar(app, word)[:1]]
     if app.name in _GROUPS:
         if word in ("ls", "list"):
             usages.append(f"{program.name} primitive ls --type {app.name}")
         elif "delete" in (word, *_synonyms(word)):
             usages.append(f"{program.name} primitive delete NAME")
-    return usages or _of_types(program, app.name)
+    return usages or _find_in_type_groups(program, app.name)
 
 
-def _in_groups(program: App, path: str, word: str, rest: Sequence[str]) -> list[str]:
+def _suggest_top_level(program: App, path: str, word: str, rest: Sequence[str]) -> list[str]:
     """Returns suggestions for an unknown first word: a similar top-level command, or a command of some
     group."""
     near = get_close_matches(word, list(program), 1, 0.7)
     if near:
         return [shlex.join([path, near[0], *rest])]
-    usages = _of_types(program, word)
+    usages = _find_in_type_groups(program, word)
     if not usages:
         usages = [f"{path} {name}" for name in _synonyms(word) if name in program and name not in _GROUPS]
-    alike = (_of_types(program, name) for name in _synonyms(word))
-    return usages or next((found for found in alike if found), [])
+    by_synonym = (_find_in_type_groups(program, name) for name in _synonyms(word))
+    return usages or next((candidates for candidates in by_synonym if candidates), [])
 
 
-def _of_types(program: App, word: str) -> list[str]:
+def _find_in_type_groups(program: App, word: str) -> list[str]:
     """Returns the usage lines of a few commands called ``word``, from the groups of all types."""
     groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_GROUPS)]
     return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
@@ -78,21 +82,21 @@ def _of_types(program: App, word: str) -> list[str]:
 
 def _synonyms(word: str) -> list[str]:
     word = word.lower()
-    return list(dict.fromkeys(name for line in _ALIKE if word in line for name in line if name != word))
+    return list(dict.fromkeys(name for line in _SYNONYMS if word in line for name in line if name != word))
 
 
-def _meant(app: App, word: str) -> list[str]:
+def _find_similar(app: App, word: str) -> list[str]:
     """Commands of ``app`` with a similar spelling, then those with a similar meaning."""
     near = get_close_matches(word.lower(), list(app), 1, 0.75)
     return [*near, *(name for name in _synonyms(word) if name in app)]
 
 
 def _usage(app: App, path: str, name: str) -> str:
-    found = app.open(name)
-    return f"{path} {name} COMMAND" if isinstance(found, App) else Command(found, f"{path} {name}").usage
+    target = app.open(name)
+    return f"{path} {name} COMMAND" if isinstance(target, App) else Command(target, f"{path} {name}").usage
 
 
-def unknown_option(error: UnknownOption) -> str:
+def explain_unknown_option(error: UnknownOption) -> str:
     """The message for an unknown option: suggests a similar one, or ``--`` before a value with a dash."""
     command = error.command
     text = f"unknown option {error.name}"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Final
 
-from quorate.ops.cli.access_lists import ListName, access_rows
+from quorate.ops.cli.access_lists import ListName, fetch_access_rows
 from quorate.router.client.client import Client
-from quorate.shards.frontends.monitoring.sessions import merged, registrations
+from quorate.shards.frontends.monitoring.sessions import iter_registrations, merge_registrations
 
-_LISTED: Final[dict[str, tuple[ListName, str]]] = {
+_ACCESS_LISTS: Final[dict[str, tuple[ListName, str]]] = {
     "user": ("users", "name"),
     "role": ("roles", "role"),
     "token": ("tokens", "id"),
@@ -24,19 +24,21 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
         for info in (await client.shard_map()).nodes.values():
             yield info.name
     elif kind == "session":
-        for session in merged([one async for one in registrations(client, client.admin)]):
+        for session in merge_registrations([one async for one in iter_registrations(client, client.admin)]):
             yield session["id"]
-    elif kind in _LISTED:
-        listed, field = _LISTED[kind]
-        for name in dict.fromkeys(str(one[field]) for one in await access_rows(client.admin, listed)):
+    elif kind in _ACCESS_LISTS:
+        list_name, field = _ACCESS_LISTS[kind]
+        for name in dict.fromkeys(
+            str(one[field]) for one in await fetch_access_rows(client.admin, list_name)
+        ):
             yield name
     elif kind == "namespace":  # Namespaces with a quota come first, since older nodes list no others.
-        known = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
-        for name in known:
+        with_quota = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
+        for name in with_quota:
             yield name
         async for space in client.namespaces():
-            if space.name not in known:
+            if space.name not in with_quota:
                 yield space.name
     else:
-        async for found in client.primitives(prefix, None if kind == "primitive" else kind):
-            yield found.name
+        async for primitive in client.primitives(prefix, None if kind == "primitive" else kind):
+            yield primitive.name

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeVar
 
 from quorate.ops.cli.exits import CONDITION, DONE, FAILED, USAGE, Failure, notice, one_line
-from quorate.ops.cli.tables import TextTable, numeric, printable, terminal_width
+from quorate.ops.cli.tables import TextTable, find_numeric_columns, printable, terminal_width
 from quorate.ops.cli.values import show, to_json
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.unreadable import Unreadable
-from quorate.router.small_files import try_to_write
+from quorate.router.small_files import check_file_writable
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -34,20 +34,20 @@ _QUOTED: Final = re.compile(r'^"|[\x00-\x1f\x7f-\x9f\u2028\u2029]')
 begin with a quotation mark."""
 
 
-def brief(value: Any) -> str:
+def format_cell(value: Any) -> str:
     """Formats a value for a table cell: yes or no, a dash for None, lists with commas."""
     if value is None:
         return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
-    return ", ".join(map(brief, value)) if isinstance(value, list) else show(value)
+    return ", ".join(map(format_cell, value)) if isinstance(value, list) else show(value)
 
 
 class Column(NamedTuple):
     """A column of a table with its own format or title."""
 
     name: str
-    show: Callable[[Any], str] = brief
+    show: Callable[[Any], str] = format_cell
     title: str | None = None
 
 
@@ -87,7 +87,7 @@ def answer_with(**record: Any) -> Answer:
 def answer_in_columns(record: Row, columns: Sequence[str], rows: Sequence[Row], code: int = DONE) -> Answer:
     """The answer ``record``. ``table`` and ``simple`` print ``rows``, with tabs between the columns."""
     plain = "\n".join(["\t".join(_cells(columns, row)) for row in rows])
-    return Answer(record, plain or None, code, simple=simple_rows(columns, rows) or None)
+    return Answer(record, plain or None, code, simple=format_simple_rows(columns, rows) or None)
 
 
 def met(record: Row, done: bool, *, as_: str = "done", otherwise: int = CONDITION) -> Answer:
@@ -135,7 +135,7 @@ def check_writable(file: Path, what: str = "the page") -> None:
     """Raises Failure if ``file`` cannot be written. A command calls it before long work; an existing file
     stays as it is."""
     try:
-        try_to_write(file)
+        check_file_writable(file)
     except OSError as error:
         raise Failure(f"{what} cannot be written: {one_line(error)}", USAGE) from None
 
@@ -161,10 +161,10 @@ def write_record(format: Format, record: Row) -> None:
         write_answer(format, record)
     elif format == "simple":
         for name, value in record.items():
-            write_line(f"{name}\t{quoted(show(value))}")
+            write_line(f"{name}\t{quote_cell(show(value))}")
     else:
         table = TextTable(["", ""], sys.stdout.write, header=False, room=terminal_width())
-        table.add([name, brief(value)] for name, value in record.items())
+        table.add([name, format_cell(value)] for name, value in record.items())
 
 
 def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
@@ -176,7 +176,7 @@ def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
             write_line(to_json(row))
     elif format == "simple":
         for row in rows:
-            write_line("\t".join(_simple(column, row) for column in columns))
+            write_line("\t".join(_format_simple_cell(column, row) for column in columns))
     else:
         table = TextTable(_titles(columns), sys.stdout.write, room=terminal_width())
         table.add(_cells(columns, row) for row in rows)
@@ -201,7 +201,7 @@ class LiveWriter:
         self._count = 0
 
     async def write(self, row: Row) -> None:
-        if not _readable(row):
+        if not _check_decoded(row):
             return
         if self._format == "table":
             write_line(self._live.line(row))
@@ -225,32 +225,32 @@ class LiveWriter:
 async def write_stream(format: Format, columns: Columns, rows: AsyncIterator[Row]) -> bool:
     """Prints rows as they come. Returns False if a row could not be decoded, and reports that row on standard
     error."""
-    whole = True
-    begun = False
+    is_complete = True
+    has_rows = False
     page: list[Row] = []
-    room = terminal_width()
-    table = TextTable(_titles(columns), sys.stdout.write, room=room) if format == "table" else None
+    max_width = terminal_width()
+    table = TextTable(_titles(columns), sys.stdout.write, room=max_width) if format == "table" else None
     async for row in rows:
-        if not _readable(row):
-            whole = False
+        if not _check_decoded(row):
+            is_complete = False
         elif table is not None:
             page.append(row)
             if len(page) == PAGE_ROWS:
                 table.add(_cells(columns, one) for one in page)
                 page.clear()
         elif format == "json":
-            sys.stdout.write((",\n  " if begun else "[\n  ") + to_json(row))
-            begun = True
+            sys.stdout.write((",\n  " if has_rows else "[\n  ") + to_json(row))
+            has_rows = True
         else:
             write_rows(format, columns, [row])
     if table is not None:
         table.add(_cells(columns, one) for one in page)
     elif format == "json":
-        write_line("\n]" if begun else "[]")
-    return whole
+        write_line("\n]" if has_rows else "[]")
+    return is_complete
 
 
-def _readable(row: Row) -> bool:
+def _check_decoded(row: Row) -> bool:
     """Whether all values of ``row`` could be decoded. Reports one that could not on standard error."""
     for name, value in row.items():
         if isinstance(value, Unreadable):
@@ -262,18 +262,18 @@ def _readable(row: Row) -> bool:
     return True
 
 
-def quoted(text: str) -> str:
+def quote_cell(text: str) -> str:
     """Quotes ``text`` for a column of the ``simple`` format. It becomes a JSON string if it contains a
     control character such as a tab or newline, or begins with a quotation mark. So a reader decodes columns
     that begin with a quotation mark, and no others."""
     return to_json(text) if _QUOTED.search(text) else text
 
 
-def _simple(column: str | Column, row: Row) -> str:
+def _format_simple_cell(column: str | Column, row: Row) -> str:
     value = row.get(column if isinstance(column, str) else column.name)
     if isinstance(column, Column) and isinstance(value, list):
         value = ",".join(map(show, value))
-    return quoted(value) if isinstance(value, str) else to_json(value)
+    return quote_cell(value) if isinstance(value, str) else to_json(value)
 
 
 def _titles(columns: Columns) -> list[str]:
@@ -287,8 +287,8 @@ def _cells(columns: Columns, row: Row) -> list[str]:
     ]
 
 
-def simple_rows(columns: Columns, rows: Sequence[Row]) -> str:
-    return "\n".join("\t".join(_simple(column, row) for column in columns) for row in rows)
+def format_simple_rows(columns: Columns, rows: Sequence[Row]) -> str:
+    return "\n".join("\t".join(_format_simple_cell(column, row) for column in columns) for row in rows)
 
 
 def make_table(columns: Columns, rows: Sequence[Row]) -> Table:
@@ -299,14 +299,14 @@ def make_table(columns: Columns, rows: Sequence[Row]) -> Table:
 
     cells = [_cells(columns, row) for row in rows]
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False, show_edge=False)
-    for title, number in zip(_titles(columns), numeric(len(columns), cells), strict=True):
-        table.add_column(title, overflow="fold", justify="right" if number else "left")
+    for title, is_numeric in zip(_titles(columns), find_numeric_columns(len(columns), cells), strict=True):
+        table.add_column(title, overflow="fold", justify="right" if is_numeric else "left")
     for row in cells:
         table.add_row(*(Text(printable(cell)) for cell in row))
     return table
 
 
-def tell_position(position: Position | None) -> None:
+def print_position(position: Position | None) -> None:
     """Prints to standard error the position for ``watch --position`` and ``--read causal:``."""
     if position is not None:
         sys.stderr.write(f"position: {position}\n")

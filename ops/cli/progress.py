@@ -22,7 +22,7 @@ class Progress:
         self._what: Final = what
         self._total = total
         self._done = 0
-        self._began = self._told = time.monotonic()
+        self._began = self._last_printed = time.monotonic()
         self._console: Final = Console(stderr=True, soft_wrap=True, markup=False, highlight=False)
         self._bar: Bar | None = None
         self._task = TaskID(0)
@@ -43,7 +43,7 @@ class Progress:
         """Time since the start, above 0."""
         return max(time.monotonic() - self._began, 1e-6)
 
-    def an_hour(self, count: int) -> int:
+    def per_hour(self, count: int) -> int:
         """Converts ``count`` steps since the start to a rate per hour."""
         return round(count * 3600 / self.seconds)
 
@@ -52,11 +52,11 @@ class Progress:
         self._done += 1
         self._show(more, 1)
 
-    def doing(self, more: str) -> None:
+    def show_status(self, more: str) -> None:
         """Shows the text ``more`` beside the progress, without counting a step."""
         self._show(more, 0)
 
-    def reached(self, done: int, total: int) -> None:
+    def set_completed(self, done: int, total: int) -> None:
         """Shows that ``done`` of ``total`` steps are done. Both numbers may also decrease."""
         self._done, self._total = done, total
         if self._bar is not None:
@@ -66,10 +66,10 @@ class Progress:
     def _show(self, more: str, steps: int) -> None:
         if self._bar is not None:
             self._bar.update(self._task, advance=steps, more=more)
-        elif time.monotonic() - self._told >= EVERY_S:
-            self._told = time.monotonic()
-            of = f"{self._done}" if self._total is None else f"{self._done} of {self._total}"
-            sys.stderr.write(f"{of} {self._what}{', ' if more else ''}{more}\n")
+        elif time.monotonic() - self._last_printed >= EVERY_S:
+            self._last_printed = time.monotonic()
+            count_text = f"{self._done}" if self._total is None else f"{self._done} of {self._total}"
+            sys.stderr.write(f"{count_text} {self._what}{', ' if more else ''}{more}\n")
             sys.stderr.flush()
 
     def say(self, text: str) -> None:

@@ -30,30 +30,30 @@ def keep_exit_codes() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
 
 
-def not_ignored(numbers: set[signal.Signals]) -> set[signal.Signals]:
+def exclude_ignored(numbers: set[signal.Signals]) -> set[signal.Signals]:
     """``numbers`` without the ignored signals. ``nohup`` starts a program with HUP ignored, and a shell
     script starts background jobs with INT and QUIT ignored; installing a handler would undo that."""
     return {number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN}
 
 
 @contextmanager
-def handled(handler: Callable[[int, Any], object], *numbers: signal.Signals) -> Iterator[None]:
+def handle_signals(handler: Callable[[int, Any], object], *numbers: signal.Signals) -> Iterator[None]:
     """Installs ``handler`` for the duration of a block. Ignored signals stay ignored."""
-    before = {number: signal.signal(number, handler) for number in not_ignored(set(numbers))}
+    previous_handlers = {number: signal.signal(number, handler) for number in exclude_ignored(set(numbers))}
     try:
         yield
     finally:
-        for number, previous in before.items():
+        for number, previous in previous_handlers.items():
             signal.signal(number, previous)
 
 
 @contextmanager
-def received(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
+def receive_signals(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
     """Like ``trio.open_signal_receiver``, but ignored signals stay ignored. INT is always received, because
     scripts use it to stop nodes that they started in the background."""
     wanted = _receivable(numbers)
     if not wanted:
-        yield _none()
+        yield _never_yield()
         return
     with trio.open_signal_receiver(*wanted) as signals:
         yield signals
@@ -61,7 +61,7 @@ def received(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
 
 @contextmanager
 def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
-    """Like :func:`received`, for a process that runs nodes. Put their whole run and stop in the block.
+    """Like :func:`receive_signals`, for a process that runs nodes. Put their whole run and stop in the block.
 
     Only the first signal arrives. The others are dropped until the process exits, also after the block:
     systemd signals a supervisor and its nodes at once, and the supervisor then signals them again."""
@@ -76,25 +76,25 @@ def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
             token.run_sync_soon(sending.send_nowait, number)
 
     # Trio's receiver would restore the default action at its end, and then raise the unread signals again.
-    before = {number: signal.signal(number, handler) for number in _receivable(numbers)}
+    previous_handlers = {number: signal.signal(number, handler) for number in _receivable(numbers)}
     try:
         yield receiving
     finally:
-        for number, previous in before.items():
+        for number, previous in previous_handlers.items():
             # Ignore the signal rather than keep a handler, because Python removes handlers while it exits.
             signal.signal(number, signal.SIG_IGN if is_stopping else previous)
 
 
 def _receivable(numbers: tuple[signal.Signals, ...]) -> set[signal.Signals]:
-    return not_ignored(set(numbers)) | ({signal.SIGINT} & set(numbers))
+    return exclude_ignored(set(numbers)) | ({signal.SIGINT} & set(numbers))
 
 
-async def _none() -> AsyncIterator[int]:
+async def _never_yield() -> AsyncIterator[int]:
     await trio.sleep_forever()
     yield 0
 
 
-async def end_of_input(ended: Callable[[], object]) -> None:
+async def wait_for_end_of_input(ended: Callable[[], object]) -> None:
     """Calls ``ended`` when standard input ends, which means that the parent process is gone. Reads in a
     thread, because trio cannot wait for every kind of standard input, such as a file."""
     with suppress(OSError):  # Reading from a closed terminal raises an error.

@@ -19,7 +19,7 @@ _SHOWN_MAX: Final = 60
 _STANDARD_INPUT: Final = ("-", "@-")
 _PATH: Final = re.compile(r"\S*[/.]\S*")
 """Names that mean a file even if it does not exist: ``cert.pem``, but not ``alice``."""
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -42,12 +42,12 @@ class Source:
     def text(self) -> str:
         """Decodes the bytes as UTF-8, or as their byte order mark says. Drops the newline at the end, so that
         the output of ``get`` can be stored again. Raises UsageError."""
-        text = _decoded(self.name, self.data, "to store its bytes, add --value-as bytes")
+        text = _decode_text(self.name, self.data, "to store its bytes, add --value-as bytes")
         return text.removesuffix("\n").removesuffix("\r")
 
 
-def _decoded(name: str, data: bytes, remedy: str) -> str:
-    mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
+def _decode_text(name: str, data: bytes, remedy: str) -> str:
+    mark, encoding = next((one for one in _BYTE_ORDER_MARKS if data.startswith(one[0])), (b"", "utf-8"))
     try:
         text = data[len(mark) :].decode(encoding)
     except UnicodeDecodeError as error:
@@ -58,21 +58,21 @@ def _decoded(name: str, data: bytes, remedy: str) -> str:
     return text
 
 
-def is_input(typed: str | None) -> bool:
+def is_stdin(typed: str | None) -> bool:
     """Whether an argument means standard input."""
     return typed in _STANDARD_INPUT and not isinstance(typed, Verbatim)
 
 
-def source(typed: str) -> Source | None:
+def read_source(typed: str) -> Source | None:
     """Reads the file or standard input that ``typed`` names. Returns None if ``typed`` is the value itself,
     like everything after ``--``. Raises UsageError."""
     if isinstance(typed, Verbatim) or typed == "@":
         return None
-    if is_input(typed):
-        return Source("standard input", _standard_input("value"))
+    if is_stdin(typed):
+        return Source("standard input", _read_stdin("value"))
     if not typed.startswith("@"):
         return None
-    return _file(typed[1:])
+    return _read_file_source(typed[1:])
 
 
 def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
@@ -83,12 +83,12 @@ def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
     if not name:
         raise UsageError(f"@ names no file; write @FILE, or - to read the {what} from standard input")
     try:
-        data = _read(name) if is_file else _standard_input(what)
+        data = _read(name) if is_file else _read_stdin(what)
     except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
         raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
     if len(data) > READ_MAX:
         raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
-    return name, re.split(r"\r\n?|\n", _decoded(name, data, "save it as UTF-8"))
+    return name, re.split(r"\r\n?|\n", _decode_text(name, data, "save it as UTF-8"))
 
 
 def _read(name: str) -> bytes:
@@ -96,7 +96,7 @@ def _read(name: str) -> bytes:
         return file.read(READ_MAX + 1)
 
 
-def _standard_input(what: str) -> bytes:
+def _read_stdin(what: str) -> bytes:
     if sys.stdin is None:
         raise UsageError(f"cannot read the {what}: standard input is closed")
     if sys.stdin.isatty():
@@ -104,18 +104,18 @@ def _standard_input(what: str) -> bytes:
     return sys.stdin.buffer.read(READ_MAX + 1)
 
 
-def _short(text: str) -> str:
+def _shorten(text: str) -> str:
     return repr(text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…")
 
 
-def _file(name: str) -> Source | None:
+def _read_file_source(name: str) -> Source | None:
     try:
         data = _read(name)
     except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
         if _PATH.fullmatch(name):
             hint = f"to store the text @{name}, add --text"
             raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None
-        notice(f"there is no file {_short(name)}, so the text is the value; --text avoids this message")
+        notice(f"there is no file {_shorten(name)}, so the text is the value; --text avoids this message")
         return None
     if not _PATH.fullmatch(name):
         notice(f"read the value from the file {name!r}; to store the text '@{name}', add --text")

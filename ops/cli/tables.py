@@ -34,9 +34,9 @@ def terminal_width() -> int | None:
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
 
 
-def numeric(columns: int, rows: Sequence[Sequence[str]]) -> list[bool]:
+def find_numeric_columns(columns: int, rows: Sequence[Sequence[str]]) -> list[bool]:
     """For each column, whether it has only numbers."""
-    return [bool(rows) and all(_NUMBER.fullmatch(row[at]) for row in rows) for at in range(columns)]
+    return [bool(rows) and all(_NUMBER.fullmatch(row[column]) for row in rows) for column in range(columns)]
 
 
 class TextTable:
@@ -56,62 +56,62 @@ class TextTable:
         self._write: Final = write
         self._header: Final = header
         self._gap: Final = "   " if header else "  "
-        self._room: Final = room
+        self._max_width: Final = room
         self._widths = [width_of(title) if header else 0 for title in titles]
-        self._numbers: list[bool] | None = None
+        self._is_numeric: list[bool] | None = None
 
     def add(self, rows: Iterable[Sequence[str]]) -> None:
         """Prints a page."""
         page = [[printable(cell) for cell in row] for row in rows]
         for row in page:
-            for at, cell in enumerate(row):
-                if len(cell) > self._widths[at] or not cell.isascii():
-                    self._widths[at] = max(self._widths[at], width_of(cell))
-        if self._room is not None:
-            self._fit(self._room)
-        if self._numbers is None:
-            self._numbers = numeric(len(self._titles), page)
+            for column, cell in enumerate(row):
+                if len(cell) > self._widths[column] or not cell.isascii():
+                    self._widths[column] = max(self._widths[column], width_of(cell))
+        if self._max_width is not None:
+            self._fit(self._max_width)
+        if self._is_numeric is None:
+            self._is_numeric = find_numeric_columns(len(self._titles), page)
             if self._header:
-                self._line(self._titles)
+                self._write_row(self._titles)
                 self._write("─" * (sum(self._widths) + len(self._gap) * (len(self._widths) - 1)) + "\n")
         for row in page:
-            self._line(row)
+            self._write_row(row)
 
     def _fit(self, room: int) -> None:
         """Narrows the widest columns until the table fits."""
         room -= len(self._gap) * (len(self._widths) - 1)
-        while (over := sum(self._widths) - room) > 0:
+        while (excess := sum(self._widths) - room) > 0:
             widest = max(self._widths)
             if widest <= _NARROWEST:
                 return
             second = max((width for width in self._widths if width < widest), default=0)
-            at = self._widths.index(widest)
-            self._widths[at] = max(widest - over, min(second, widest - 1), _NARROWEST)
+            column = self._widths.index(widest)
+            self._widths[column] = max(widest - excess, min(second, widest - 1), _NARROWEST)
 
-    def _line(self, cells: Sequence[str]) -> None:
-        assert self._numbers is not None
+    def _write_row(self, cells: Sequence[str]) -> None:
+        assert self._is_numeric is not None
         pairs = list(zip(cells, self._widths, strict=True))
-        if self._room is None or all(width_of(cell) <= width for cell, width in pairs):
+        if self._max_width is None or all(width_of(cell) <= width for cell, width in pairs):
             padded = []
-            for (cell, width), number in zip(pairs, self._numbers, strict=True):
+            for (cell, width), is_numeric in zip(pairs, self._is_numeric, strict=True):
                 space = " " * (width - width_of(cell))
-                padded.append(space + cell if number else cell + space)
+                padded.append(space + cell if is_numeric else cell + space)
             self._write(self._gap.join(padded).rstrip() + "\n")
             return
         folded = [_fold(cell, width) for cell, width in pairs]
-        for at in range(max(map(len, folded))):
-            self._line([parts[at] if at < len(parts) else "" for parts in folded])
+        for line_index in range(max(map(len, folded))):
+            self._write_row([parts[line_index] if line_index < len(parts) else "" for parts in folded])
 
 
 def _fold(text: str, width: int) -> list[str]:
     """Splits ``text`` into pieces of at most ``width`` terminal columns."""
     pieces = [""]
-    taken = 0
+    used_width = 0
     for character in text:
-        needs = width_of(character)
-        if taken + needs > width:
+        char_width = width_of(character)
+        if used_width + char_width > width:
             pieces.append("")
-            taken = 0
+            used_width = 0
         pieces[-1] += character
-        taken += needs
+        used_width += char_width
     return pieces

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.ops.cli.exits import Failure, trying_to
-from quorate.router.small_files import decode_text, encoding_of
+from quorate.router.small_files import decode_text, detect_encoding
 
 
 def read_table(path: Path) -> dict[str, Any]:
@@ -20,7 +20,7 @@ def read_table(path: Path) -> dict[str, Any]:
     try:
         text = decode_text(content).replace("\r\n", "\n").replace("\r", "\n")
     except UnicodeDecodeError as error:
-        encoding = encoding_of(content).removesuffix("-sig")
+        encoding = detect_encoding(content).removesuffix("-sig")
         line = content.count(b"\n", 0, error.start) + 1
         raise Failure(f"{path} is not {encoding.upper()} text in line {line}; save it as UTF-8") from None
     try:
@@ -34,6 +34,6 @@ def read_table(path: Path) -> dict[str, Any]:
         raise Failure(f"{path} is not TOML: {reason}") from None
 
 
-def key_of(written: str) -> str:
+def normalize_key(written: str) -> str:
     """Returns a key in its canonical form: lower case, with dashes for underscores."""
     return written.strip().lower().replace("_", "-")

@@ -11,25 +11,25 @@ VARIABLE: Final = "QUORATE_TRACING"
 _PARENT: Final = "TRACEPARENT"
 
 
-def share_of_traces() -> float | None:
+def read_trace_ratio() -> float | None:
     """Returns the fraction of calls that begin a trace, as ``quorate.connect`` takes it, or None if tracing
     is off. Makes the span that ``TRACEPARENT`` names the current one."""
-    given = os.environ.get(VARIABLE, "").strip()
-    if not given:
+    text = os.environ.get(VARIABLE, "").strip()
+    if not text:
         return None
     try:
-        share = float(given)
+        share = float(text)
     except ValueError:
         share = -1.0
     if not 0 <= share <= 1:
-        raise UsageError(f"{VARIABLE}={given}: expected the share of calls to trace, from 0 to 1")
+        raise UsageError(f"{VARIABLE}={text}: expected the share of calls to trace, from 0 to 1")
     parent = os.environ.get(_PARENT, "").strip()
     if parent:
-        _enter(parent)
+        _attach_parent_span(parent)
     return share
 
 
-def _enter(parent: str) -> None:
+def _attach_parent_span(parent: str) -> None:
     try:
         from opentelemetry import context
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator

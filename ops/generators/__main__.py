@@ -30,8 +30,8 @@ that an earlier generator writes."""
 
 def files(generator: str) -> dict[Path, str]:
     """Runs one generator, and returns the text of each of its output files by path."""
-    found: dict[Path, str] = import_module(f"quorate.ops.generators.{generator}").files()
-    return found
+    outputs: dict[Path, str] = import_module(f"quorate.ops.generators.{generator}").files()
+    return outputs
 
 
 def main() -> None:

@@ -19,7 +19,14 @@ import quorate
 import quorate.blocking
 import quorate.testing
 from quorate.ops.generators.errors_page import public_errors
-from quorate.ops.generators.model import REFERENCE, class_of, exported, is_ours, is_private, variables
+from quorate.ops.generators.model import (
+    REFERENCE,
+    class_of,
+    is_ours,
+    is_private,
+    public_objects,
+    read_variables,
+)
 from quorate.ops.generators.page_text import ROLE, bullets, markdown, slug
 from quorate.primitives.registry import TYPES
 
@@ -122,7 +129,7 @@ TESTING: Final = """\
 A real cluster for tests. The [testing guide](../use/testing.md) has examples, and describes the fixtures for
 pytest."""
 
-_PARAMETERS: Final = re.compile(r", (?=\*|\w+[:=])")
+_PARAMETER_SEPARATOR: Final = re.compile(r", (?=\*|\w+[:=])")
 """Matches the commas between parameters, but not the commas inside their types."""
 
 
@@ -130,7 +137,7 @@ def files() -> dict[Path, str]:
     return {REFERENCE / "api.generated.md": Page().text()}
 
 
-class Bare(str):
+class Unquoted(str):
     """A string whose ``repr`` has no quotes, so that a formatted signature shows it as code."""
 
     __repr__ = str.__str__
@@ -139,54 +146,56 @@ class Bare(str):
 # --- Reading the sources ------------------------------------------------------------------------------
 
 
-def fields(kind: type) -> Iterator[tuple[str, str]]:
+def documented_fields(kind: type) -> Iterator[tuple[str, str]]:
     """Yields (declaration, docstring) for each documented public field of a class, then (name, docstring) for
     each attribute."""
-    for one in class_of(kind).fields:
-        if one.doc and not one.name.startswith("_"):
-            yield ast.unparse(one.node).replace("'", '"'), one.doc
+    for field in class_of(kind).fields:
+        if field.doc and not field.name.startswith("_"):
+            yield ast.unparse(field.node).replace("'", '"'), field.doc
     yield from ((one.name, one.doc) for one in class_of(kind).attributes)
 
 
-def constant(name: str, value: object) -> str:
+def constant_doc(name: str, value: object) -> str:
     """Returns the docstring below a constant, found in the module that defines the constant's class."""
     kind: type = type(value)
-    return next(one.doc for one in variables(class_of(kind).module.body) if one.name == name)
+    return next(one.doc for one in read_variables(class_of(kind).module.body) if one.name == name)
 
 
-def default(value: object) -> object:
+def format_default(value: object) -> object:
     """Returns a parameter's default in the form that a signature should show."""
     if type(value) is object:
-        return Bare("...")
-    return Bare("LINEARIZABLE") if value is quorate.LINEARIZABLE else value
+        return Unquoted("...")
+    return Unquoted("LINEARIZABLE") if value is quorate.LINEARIZABLE else value
 
 
-def call(name: str, function: Callable[..., Any]) -> str:
+def format_signature(name: str, function: Callable[..., Any]) -> str:
     """Formats the signature of a function or method, with ``await`` if it is async. Long signatures are
     wrapped."""
-    shown = inspect.signature(function)
+    signature = inspect.signature(function)
     overloads = [inspect.signature(one) for one in get_overloads(function)]
     # Skip the first overload, which is for handles without `type=`.
     if overloads and "Never" in str(overloads[0]):
-        shown = overloads[1].replace(parameters=list(shown.parameters.values()))
+        signature = overloads[1].replace(parameters=list(signature.parameters.values()))
     parameters = [
-        one.replace(annotation=Bare(one.annotation), default=default(one.default))
-        for one in shown.parameters.values()
-        if one.name not in ("self", "cls")
+        declared.replace(annotation=Unquoted(declared.annotation), default=format_default(declared.default))
+        for declared in signature.parameters.values()
+        if declared.name not in ("self", "cls")
     ]
-    shown = shown.replace(parameters=parameters, return_annotation=Bare(shown.return_annotation))
-    text = f"{'await ' if inspect.iscoroutinefunction(function) else ''}{name}{shown}"
+    signature = signature.replace(
+        parameters=parameters, return_annotation=Unquoted(signature.return_annotation)
+    )
+    text = f"{'await ' if inspect.iscoroutinefunction(function) else ''}{name}{signature}"
     text = text.replace("'", '"').replace("codec.", "")
     if len(text) <= WIDTH:
         return text
     head, _, rest = text.partition("(")
-    inside, _, returned = rest.rpartition(") -> ")
+    parameter_text, _, return_type = rest.rpartition(") -> ")
     lines = [""]
-    for parameter in _PARAMETERS.split(inside):
+    for parameter in _PARAMETER_SEPARATOR.split(parameter_text):
         if len(lines[-1]) + len(parameter) > WIDTH - 8:
             lines.append("")
         lines[-1] += f"{parameter}, "
-    return "\n".join([f"{head}(", *(f"    {line.rstrip()}" for line in lines), f") -> {returned}"])
+    return "\n".join([f"{head}(", *(f"    {line.rstrip()}" for line in lines), f") -> {return_type}"])
 
 
 class Member(NamedTuple):
@@ -204,15 +213,15 @@ class Member(NamedTuple):
 def members(kind: type) -> tuple[Member, ...]:
     """Returns the documented public members of a class."""
     return tuple(
-        found
-        for found in everything(kind)
-        if found.text and not found.name.startswith("_") and not is_private(found.text)
+        member
+        for member in all_members(kind)
+        if member.text and not member.name.startswith("_") and not is_private(member.text)
     )
 
 
-def everything(kind: type) -> Iterator[Member]:
+def all_members(kind: type) -> Iterator[Member]:
     """Yields all members of a class, including internal ones."""
-    classes = {
+    type_arguments = {
         parameter.__name__: argument.__name__
         for base in getattr(kind, "__orig_bases__", ())
         if (origin := get_origin(base)) is not None
@@ -220,21 +229,21 @@ def everything(kind: type) -> Iterator[Member]:
     }
     for base in kind.__mro__:
         if is_ours(base):
-            for declaration, text in fields(base):
+            for declaration, text in documented_fields(base):
                 name = declaration.partition(":")[0].partition(" ")[0]
                 yield Member(name, (base, name), declaration, text, is_method=False)
     for name in dict.fromkeys(name for base in kind.__mro__ for name in vars(base)):
-        versions = [vars(base)[name] for base in kind.__mro__ if name in vars(base)]
-        found = versions[0]
-        if inspect.isfunction(found) and is_private(found.__doc__ or ""):
-            found = versions[-1]  # Document the public base method, not its internal override.
-        member = getattr(found, "__func__", found)
+        definitions = [vars(base)[name] for base in kind.__mro__ if name in vars(base)]
+        definition = definitions[0]
+        if inspect.isfunction(definition) and is_private(definition.__doc__ or ""):
+            definition = definitions[-1]  # Document the public base method, not its internal override.
+        member = getattr(definition, "__func__", definition)
         text = inspect.getdoc(member) or ""
         if isinstance(member, property):
             yield Member(name, member, name, text, is_method=False)
         elif inspect.isfunction(member) and member.__module__ != "collections.abc":
-            declaration = call(name, member)
-            for parameter, argument in classes.items():
+            declaration = format_signature(name, member)
+            for parameter, argument in type_arguments.items():
                 declaration = re.sub(rf"\b{parameter}\b", argument, declaration)
             yield Member(name, member, declaration, text, is_method=True)
 
@@ -254,12 +263,12 @@ class Page:
         self._anchors: Final[dict[str, str]] = {}
         self._errors: Final = public_errors()
         """The public errors, which are documented on a separate page."""
-        self._seen: Final[dict[Any, str]] = {}
+        self._described_in: Final[dict[Any, str]] = {}
         """The class under which each member was first described. Classes that inherit the member link
         there."""
 
     def text(self) -> str:
-        types = [found.handle for found in TYPES]
+        types = [type_info.handle for type_info in TYPES]
         nodes = ["embedded", "Replica", "ReplicaConfig"]
         client = [
             "connect",
@@ -272,31 +281,31 @@ class Page:
             "run_in_thread",
         ]
         rest = sorted(set(quorate.__all__) - {*types, *nodes, *client, *self._errors})
-        self._section("The client", quorate, client)
-        self._section("Primitives", quorate, types)
-        self._section("What calls take and return", quorate, rest)
-        self._section("Nodes inside a program", quorate, nodes)
-        self._section("Errors", quorate, [], ERRORS)
-        self._section("quorate.blocking", quorate.blocking, blocking_names(), BLOCKING)
+        self._write_section("The client", quorate, client)
+        self._write_section("Primitives", quorate, types)
+        self._write_section("What calls take and return", quorate, rest)
+        self._write_section("Nodes inside a program", quorate, nodes)
+        self._write_section("Errors", quorate, [], ERRORS)
+        self._write_section("quorate.blocking", quorate.blocking, blocking_names(), BLOCKING)
         testing = sorted(quorate.testing.__all__, key=str.swapcase)
-        self._section("quorate.testing", quorate.testing, testing, TESTING)
+        self._write_section("quorate.testing", quorate.testing, testing, TESTING)
         parts = [("", HEAD.strip().replace("CONTENTS", bullets(self._contents))), *self._parts]
-        return "\n\n".join(self._linked(prefix, part) for prefix, part in parts) + "\n"
+        return "\n\n".join(self._resolve_references(prefix, part) for prefix, part in parts) + "\n"
 
     def _write(self, *parts: str) -> None:
         self._parts.extend((self._prefix, part) for part in parts if part)
 
-    def _section(self, title: str, module: ModuleType, names: Iterable[str], text: str = "") -> None:
+    def _write_section(self, title: str, module: ModuleType, names: Iterable[str], text: str = "") -> None:
         self._prefix = "" if module is quorate else f"{module.__name__.removeprefix('quorate.')}."
         self._write(f"## {title}", text)
         links = []
         for name in names:
-            links.append(f"[`{name}`](#{self._heading(self._prefix + name)})")
-            self._entry(self._prefix + name, getattr(module, name), is_twin=module is quorate.blocking)
-        listed = f": {', '.join(links)}" if links else ""
-        self._contents.append(f"**[{title}](#{slug(title)})**{listed}")
+            links.append(f"[`{name}`](#{self._write_heading(self._prefix + name)})")
+            self._write_entry(self._prefix + name, getattr(module, name), is_twin=module is quorate.blocking)
+        link_list = f": {', '.join(links)}" if links else ""
+        self._contents.append(f"**[{title}](#{slug(title)})**{link_list}")
 
-    def _heading(self, name: str) -> str:
+    def _write_heading(self, name: str) -> str:
         """Writes a heading and returns its anchor."""
         anchor = slug(name)
         if anchor in self._anchors.values():
@@ -305,34 +314,34 @@ class Page:
         self._write(f"### {name}")
         return anchor
 
-    def _entry(self, name: str, thing: Any, *, is_twin: bool) -> None:
-        if inspect.isfunction(thing):
-            self._write(code(call(name.rpartition(".")[2], thing)), markdown(thing.__doc__ or ""))
-        elif not inspect.isclass(thing):
-            self._write(markdown(constant(name, thing)))
+    def _write_entry(self, name: str, value: Any, *, is_twin: bool) -> None:
+        if inspect.isfunction(value):
+            self._write(code(format_signature(name.rpartition(".")[2], value)), markdown(value.__doc__ or ""))
+        elif not inspect.isclass(value):
+            self._write(markdown(constant_doc(name, value)))
         else:
-            self._write(markdown(thing.__doc__ or ""))
-            self._members(name, thing, shared_members(thing) if is_twin else set())
+            self._write(markdown(value.__doc__ or ""))
+            self._write_members(name, value, shared_members(value) if is_twin else set())
 
-    def _members(self, name: str, kind: type, shared: set[str]) -> None:
+    def _write_members(self, name: str, kind: type, shared: set[str]) -> None:
         inherited: dict[str, list[str]] = {}
         values, methods = [], []
         for member in members(kind):
             if member.name in shared:
                 continue
-            if member.origin in self._seen:
-                inherited.setdefault(self._seen[member.origin], []).append(f"`{member.name}`")
+            if member.origin in self._described_in:
+                inherited.setdefault(self._described_in[member.origin], []).append(f"`{member.name}`")
                 continue
-            self._seen[member.origin] = name
+            self._described_in[member.origin] = name
             if member.is_method or "\n\n" in member.text:
                 methods += [code(member.declaration), markdown(member.text)]
             else:
-                values.append(f"- `{member.declaration}`: {row(member.text)}")
+                values.append(f"- `{member.declaration}`: {one_line_markdown(member.text)}")
         self._write("\n".join(values), *methods)
-        for where, found in inherited.items():
-            self._write(f"As for :class:`{where}`: {', '.join(found)}.")
+        for owner, member_names in inherited.items():
+            self._write(f"As for :class:`{owner}`: {', '.join(member_names)}.")
 
-    def _linked(self, prefix: str, text: str) -> str:
+    def _resolve_references(self, prefix: str, text: str) -> str:
         """Replaces each cross-reference with a link to its heading, or with inline code if it has no
         heading."""
 
@@ -353,7 +362,7 @@ class Page:
 @cache
 def async_classes() -> dict[str, type]:
     """The classes of ``quorate`` and their bases, by name."""
-    classes = filter(inspect.isclass, exported().values())
+    classes = filter(inspect.isclass, public_objects().values())
     return {base.__name__: base for kind in classes for base in kind.__mro__}
 
 
@@ -361,21 +370,21 @@ def shared_members(kind: type) -> set[str]:
     """Returns the names of a blocking class's members that its async counterpart or a public blocking base
     class also has."""
     # `Items` stands for every blocking iterator but only for some async ones, so it is documented in full.
-    twin = object if kind is quorate.blocking.Items else async_classes().get(kind.__name__, object)
+    async_class = object if kind is quorate.blocking.Items else async_classes().get(kind.__name__, object)
     bases = [base for base in kind.__mro__[1:] if hasattr(quorate.blocking, base.__name__)]
-    return {member.name for one in (twin, *bases) for member in members(one)}
+    return {member.name for one in (async_class, *bases) for member in members(one)}
 
 
 def blocking_names() -> list[str]:
     """Returns the names of the functions of ``quorate.blocking``, and of its classes that have members that
     their async counterparts lack."""
-    things = {name: getattr(quorate.blocking, name) for name in dir(quorate.blocking) if name[0] != "_"}
-    functions = [name for name, thing in things.items() if inspect.isfunction(thing)]
-    classes = [name for name, thing in things.items() if inspect.isclass(thing)]
+    exports = {name: getattr(quorate.blocking, name) for name in dir(quorate.blocking) if name[0] != "_"}
+    functions = [name for name, value in exports.items() if inspect.isfunction(value)]
+    classes = [name for name, value in exports.items() if inspect.isclass(value)]
     return functions + [
         name
         for name in classes
-        if {member.name for member in members(things[name])} - shared_members(things[name])
+        if {member.name for member in members(exports[name])} - shared_members(exports[name])
     ]
 
 
@@ -384,6 +393,6 @@ def code(text: str) -> str:
     return f"```python\n{text}\n```"
 
 
-def row(docstring: str | None) -> str:
+def one_line_markdown(docstring: str | None) -> str:
     """Converts a docstring to Markdown on a single line."""
     return " ".join(markdown(docstring or "").split())

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from quorate.ops.cli.app import build
 from quorate.ops.cli.helptext import default_of, helps_of, read_doc
 from quorate.ops.cli.program import App, Argument, Command
-from quorate.ops.generators.help_markdown import inline, paragraphs, wrapped
+from quorate.ops.generators.help_markdown import help_to_paragraphs, mark_literals, wrap_markdown
 from quorate.ops.generators.model import REFERENCE, ROOT, Unsupported
 from quorate.ops.generators.page_text import from_reference, slug
 from quorate.ops.nodes.options import Options
@@ -42,7 +42,7 @@ In the examples, `...` stands for output that varies."""
 SETTINGS: Final = "`SETTINGS` are the options of a node: see [Settings](settings.generated.md)."
 
 
-class Shared(NamedTuple):
+class SharedOptions(NamedTuple):
     """Options that many commands have. The page explains them once."""
 
     title: str
@@ -55,14 +55,14 @@ class Shared(NamedTuple):
         return f"[{self.title}](#{slug(self.title)})"
 
 
-COMMON: Final = Shared(
+COMMON: Final = SharedOptions(
     "Common options",
     "Commands that talk to a cluster have these options. See [how to use them](cli.md#common-options).",
     {"status": "--write --url --context --tls-ca --tls-cert --tls-key --token-file --timeout --wait"},
 )
 SHARED: Final = (
     COMMON,
-    Shared(
+    SharedOptions(
         "Options for primitives",
         "In the commands of a type, NAME is the primitive's name, and VALUE is [JSON, text or a "
         "file](cli.md#values). The first write creates the primitive. Give either `--partitions` or "
@@ -72,7 +72,7 @@ SHARED: Final = (
             "map get": "--read",
         },
     ),
-    Shared(
+    SharedOptions(
         "Options for watches",
         "[Watching](cli.md#watching) describes the events. Give either `--key` or `--prefix`.",
         {
@@ -81,9 +81,9 @@ SHARED: Final = (
         },
     ),
 )
-UNLISTED: Final = ("--together", "--read", "--show-position")
+OMITTED_FROM_USAGE: Final = ("--together", "--read", "--show-position")
 """Usage lines leave out these options and the common ones, which nearly every line would have."""
-OBVIOUS: Final = {"map put": ("key", "value"), "lock run": ("command",)}
+OBVIOUS_ARGUMENTS: Final = {"map put": ("key", "value"), "lock run": ("command",)}
 """Arguments whose standard help the page omits from the commands of primitives. Each key is a sample command
 that supplies that help."""
 
@@ -93,11 +93,11 @@ def files() -> dict[Path, str]:
     sections = {f"{title.removesuffix('s')} commands": names for title, names in program.sections.items()}
     parts = [HEAD, *index(program, sections), "## Shared options"]
     for shared in SHARED:
-        parts += [f"### {shared.title}", wrapped(shared.text), "\n".join(items_of(shared))]
+        parts += [f"### {shared.title}", wrap_markdown(shared.text), "\n".join(items_of(shared))]
     for title, names in sections.items():
         parts.append(f"## {title}")
         for name in names:
-            parts += section(name, notes)
+            parts += command_section(name, notes)
     if notes:
         raise Unsupported(f"ops/commands has notes for `quorate {min(notes)}`, which is not a command")
     return {REFERENCE / "commands.generated.md": "\n\n".join(parts) + "\n"}
@@ -107,7 +107,9 @@ def index(program: App, sections: Mapping[str, list[str]]) -> Iterator[str]:
     """Yields a table of the top-level commands for each section of ``quorate --help``."""
     yield "## Index"
     for title, names in sections.items():
-        rows = (f"| [`{name}`](#{name}) | {inline(program.about(name))} |" for name in names)
+        rows = (
+            f"| [`{name}`](#{name}) | {mark_literals(program.describe_command(name))} |" for name in names
+        )
         yield "\n".join([f"| [{title}](#{slug(title)}) | Purpose |", "|---|---|", *rows])
 
 
@@ -117,8 +119,8 @@ def read_notes() -> dict[str, list[str]]:
     for path in sorted((ROOT / "ops" / "commands").rglob("*.py")):
         # Examples have tabs, which `__doc__` loses from Python 3.13 on.
         docstring = ast.get_docstring(ast.parse(path.read_text(encoding="utf-8")), clean=False) or ""
-        if first := re.match(r"``quorate ([a-z -]+)``", docstring):
-            parts = [first[1], *re.split(r"(?m)^## (.+)$", docstring.partition("\n\n")[2])]
+        if title_match := re.match(r"``quorate ([a-z -]+)``", docstring):
+            parts = [title_match[1], *re.split(r"(?m)^## (.+)$", docstring.partition("\n\n")[2])]
             for words, text in zip(parts[::2], parts[1::2], strict=True):
                 if text.strip():
                     marked = text.strip().replace("```console", "<!-- runnable -->\n```console")
@@ -132,49 +134,53 @@ def find(words: str) -> App | Command:
 
 
 def command_of(words: str) -> Command:
-    found = find(words)
-    assert isinstance(found, Command), words
-    return found
+    command = find(words)
+    assert isinstance(command, Command), words
+    return command
 
 
-def section(words: str, notes: dict[str, list[str]]) -> Iterator[str]:
+def command_section(words: str, notes: dict[str, list[str]]) -> Iterator[str]:
     """Yields the paragraphs about a command or a command group. Removes the notes that it uses from
     ``notes``."""
-    found = find(words)
+    entry = find(words)
     yield f"{'#' * (2 + len(words.split()))} {words}"
-    if isinstance(found, Command):
-        yield from described(found)
+    if isinstance(entry, Command):
+        yield from describe_command(entry)
         yield from notes.pop(words, ())
         return
-    yield wrapped(inline(found.help))
-    yield wrapped("Commands: " + ", ".join(f"[`{name}`](#{slug(words)}-{name})" for name in found) + ".")
+    yield wrap_markdown(mark_literals(entry.help))
+    yield wrap_markdown(
+        "Commands: " + ", ".join(f"[`{name}`](#{slug(words)}-{name})" for name in entry) + "."
+    )
     yield from notes.pop(words, ())
-    for name in found:
-        yield from section(f"{words} {name}", notes)
+    for name in entry:
+        yield from command_section(f"{words} {name}", notes)
 
 
-def described(command: Command) -> Iterator[str]:
+def describe_command(command: Command) -> Iterator[str]:
     """Yields the paragraphs with a command's usage, help text and options."""
     helps = helps_of(command)
     options = [one for one in dict.fromkeys(command.options.values()) if not is_setting(command, one)]
-    homes = {one: shared_items().get(item(one, helps)) for one in options}
-    unlisted = {one for one in options if homes[one] and (one.bundle or one.names[0] in UNLISTED)}
-    yield f"```sh\n{usage(command, [one for one in options if one not in unlisted])}\n```"
-    yield from paragraphs(read_doc(command.function.__doc__ or "")[0])
+    shared_by_option = {one: shared_items().get(format_item(one, helps)) for one in options}
+    unlisted = {
+        one for one in options if shared_by_option[one] and (one.bundle or one.names[0] in OMITTED_FROM_USAGE)
+    }
+    yield f"```sh\n{format_usage(command, [one for one in options if one not in unlisted])}\n```"
+    yield from help_to_paragraphs(read_doc(command.function.__doc__ or "")[0])
     if Options in command.bundles.values():
         yield SETTINGS
     arguments = [one for one in command.arguments if not is_obvious(command, one, helps)]
-    if own := [*arguments, *(one for one in options if not homes[one])]:
-        yield "\n".join(item(one, helps) for one in own)
+    if specific := [*arguments, *(one for one in options if not shared_by_option[one])]:
+        yield "\n".join(format_item(one, helps) for one in specific)
     links = []
     for shared in SHARED:
-        names = [f"`{one.names[0]}`" for one in options if homes[one] is shared]
+        names = [f"`{one.names[0]}`" for one in options if shared_by_option[one] is shared]
         if shared is COMMON and len(names) == len(items_of(COMMON)):
             links.append(f"{shared.link} apply.")
         elif names:
             links.append(f"{shared.link}: {', '.join(names)}.")
     if links:
-        yield wrapped(" ".join(links))
+        yield wrap_markdown(" ".join(links))
 
 
 def is_setting(command: Command, option: Argument) -> bool:
@@ -191,62 +197,70 @@ def is_obvious(command: Command, argument: Argument, helps: Mapping[str, str]) -
 
 @cache
 def obvious_helps() -> set[tuple[str, str]]:
-    return {(field, helps_of(command_of(words))[field]) for words, its in OBVIOUS.items() for field in its}
+    return {
+        (field, helps_of(command_of(words))[field])
+        for words, fields in OBVIOUS_ARGUMENTS.items()
+        for field in fields
+    }
 
 
-def item(one: Argument, helps: Mapping[str, str]) -> str:
+def format_item(argument: Argument, helps: Mapping[str, str]) -> str:
     """Formats an argument or option, with its help and default, as a Markdown list item."""
-    if one.positional:
-        name = f"`{one.usage.strip('[]')}`"
+    if argument.positional:
+        name = f"`{argument.usage.strip('[]')}`"
     else:
-        *others, last = sorted(one.names, key=len)
-        name = ", ".join(f"`{form}`" for form in (*others, last if one.flag else f"{last} {one.metavar}"))
-    text = inline(helps.get(one.field, ""))
+        *others, last = sorted(argument.names, key=len)
+        name = ", ".join(
+            f"`{form}`" for form in (*others, last if argument.flag else f"{last} {argument.metavar}")
+        )
+    text = mark_literals(helps.get(argument.field, ""))
     if not text:
-        raise Unsupported(f"{name} has no help; describe `{one.field}` in the docstring of its command")
-    default = default_of(one)
-    return wrapped(f"- {name}: {text}{f' Default: `{default}`.' if default else ''}", "  ")
+        raise Unsupported(f"{name} has no help; describe `{argument.field}` in the docstring of its command")
+    default = default_of(argument)
+    return wrap_markdown(f"- {name}: {text}{f' Default: `{default}`.' if default else ''}", "  ")
 
 
-def items_of(shared: Shared) -> list[str]:
-    return [text for text, home in shared_items().items() if home is shared]
+def items_of(shared: SharedOptions) -> list[str]:
+    return [text for text, owner in shared_items().items() if owner is shared]
 
 
 @cache
-def shared_items() -> dict[str, Shared]:
+def shared_items() -> dict[str, SharedOptions]:
     """Maps the list item of each shared option to its set of shared options. A command's option counts as
     shared only if its item is identical."""
-    found: dict[str, Shared] = {}
+    items: dict[str, SharedOptions] = {}
     for shared in SHARED:
         for words, names in shared.samples.items():
             command = command_of(words)
             helps = helps_of(command)
-            found |= {item(command.options[name], helps): shared for name in names.split()}
-    return found
+            items |= {format_item(command.options[name], helps): shared for name in names.split()}
+    return items
 
 
-def usage(command: Command, options: list[Argument]) -> str:
+def format_usage(command: Command, options: list[Argument]) -> str:
     """Formats the usage line of a command with its arguments and these options, wrapped at
     ``USAGE_WIDTH``."""
     arguments = [one.usage for one in command.arguments]
-    last = [arguments.pop()] if arguments and arguments[-1].startswith("-- ") else []
+    trailing_command = [arguments.pop()] if arguments and arguments[-1].startswith("-- ") else []
     settings = ["[SETTINGS]"] if Options in command.bundles.values() else []
     lines = [command.path]
-    for word in (*arguments, *settings, *bracketed(options), *last):
+    for word in (*arguments, *settings, *usage_options(options), *trailing_command):
         if len(lines[-1]) + len(word) >= USAGE_WIDTH:
             lines.append("   ")
         lines[-1] += f" {word}"
     return "\n".join(lines)
 
 
-def bracketed(options: list[Argument]) -> Iterator[str]:
+def usage_options(options: list[Argument]) -> Iterator[str]:
     """Yields the options for a usage line, with optional ones in brackets. Mutually exclusive options share
     one pair of brackets."""
     optional: dict[object, list[str]] = {}
-    for one in options:
-        if one.required:
-            yield one.usage
+    for option in options:
+        if option.required:
+            yield option.usage
         else:
-            shown = one.names[0] if one.flag else f"{one.usage} ..." if one.repeats else one.usage
-            optional.setdefault(one.group if one.group.exclusive else one, []).append(shown)
+            text = (
+                option.names[0] if option.flag else f"{option.usage} ..." if option.repeats else option.usage
+            )
+            optional.setdefault(option.group if option.group.exclusive else option, []).append(text)
     yield from (f"[{' | '.join(choices)}]" for choices in optional.values())

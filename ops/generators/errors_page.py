@@ -9,11 +9,11 @@ from typing import Final, cast
 
 from quorate.ops.cli.exits import CONDITION, LOST, explain
 from quorate.ops.generators import grpc_rules
-from quorate.ops.generators.model import REFERENCE, class_of, exported, is_private
+from quorate.ops.generators.model import REFERENCE, class_of, is_private, public_objects
 from quorate.ops.generators.page_text import ROLE, bullets, markdown, page, paragraph, slug
 from quorate.primitives.errors import QuorateError, Retry
 from quorate.primitives.handles.steps import ConditionFailed
-from quorate.shards.frontends.api.errors import described, failure
+from quorate.shards.frontends.api.errors import describe_error, make_failure
 from quorate.shards.frontends.grpc.wire.status import Status
 
 HEAD: Final = """\
@@ -62,11 +62,13 @@ STATUSES: Final = {code: name for name, code in vars(Status).items() if type(cod
 
 def files() -> dict[Path, str]:
     errors = public_errors()
-    parts = [HEAD, bullets(retries()), CAVEATS]
-    parts += [part for kind in errors.values() for part in entry(kind)]
+    parts = [HEAD, bullets(retry_items()), CAVEATS]
+    parts += [part for kind in errors.values() for part in error_entry(kind)]
     parts += [
         GRPC_ONLY,
-        bullets(f"`{name}` ({status(name)}): {grpc_rules.ERROR_DOCS[name]}" for name in grpc_rules.ERRORS),
+        bullets(
+            f"`{name}` ({grpc_status(name)}): {grpc_rules.ERROR_DOCS[name]}" for name in grpc_rules.ERRORS
+        ),
     ]
     return {REFERENCE / "errors.generated.md": page("the docstrings of the errors", *parts)}
 
@@ -75,36 +77,36 @@ def public_errors() -> dict[str, type[QuorateError]]:
     """The errors that ``quorate`` exports, in alphabetical order."""
     return {
         name: kind
-        for name, kind in sorted(exported().items())
+        for name, kind in sorted(public_objects().items())
         if isinstance(kind, type) and issubclass(kind, QuorateError)
     }
 
 
-def link(name: str) -> str:
+def link_to_error(name: str) -> str:
     """Returns a Markdown link to an error's entry, or plain inline code if ``name`` is not a public error."""
     return f"[`{name}`](#{slug(name)})" if name in public_errors() else f"`{name}`"
 
 
-def prose(docstring: str) -> str:
-    def reference(found: re.Match[str]) -> str:
-        return link(found[2].rpartition(".")[2] if found[1] else found[2])
+def to_markdown(docstring: str) -> str:
+    def link_reference(match: re.Match[str]) -> str:
+        return link_to_error(match[2].rpartition(".")[2] if match[1] else match[2])
 
-    return ROLE.sub(reference, markdown(docstring))
+    return ROLE.sub(link_reference, markdown(docstring))
 
 
-def retries() -> Iterator[str]:
+def retry_items() -> Iterator[str]:
     """Yields a list item for each value of ``retry``, with the errors that have that value."""
     for value in class_of(Retry).fields:
         names = [name for name, kind in public_errors().items() if kind.retry is Retry[value.name]]
-        yield f"**`{value.name}`**: {prose(value.doc)} {', '.join(map(link, names))}."
+        yield f"**`{value.name}`**: {to_markdown(value.doc)} {', '.join(map(link_to_error, names))}."
 
 
-def status(kind: str) -> str:
+def grpc_status(kind: str) -> str:
     """The name of the gRPC status of a kind of error."""
-    return f"`{STATUSES[failure({'kind': kind, 'message': '', 'retry': Retry.NEVER}).code]}`"
+    return f"`{STATUSES[make_failure({'kind': kind, 'message': '', 'retry': Retry.NEVER}).code]}`"
 
 
-def entry(kind: type[QuorateError]) -> Iterator[str]:
+def error_entry(kind: type[QuorateError]) -> Iterator[str]:
     """Yields the paragraphs about one error."""
     # Skip __init__, whose parameters differ by class. These `args` suit all errors.
     error = kind.__new__(kind, "", "", "", "")
@@ -112,17 +114,17 @@ def entry(kind: type[QuorateError]) -> Iterator[str]:
     properties = [one for one in source.methods if "property" in one.decorators and not is_private(one.doc)]
     members = [(one.name, one.doc) for one in source.attributes] + [(one.name, one.doc) for one in properties]
     exit_code = explain(error)[0]
-    grpc = status(name) if described(error)["kind"] == name else ""
+    grpc = grpc_status(name) if describe_error(error)["kind"] == name else ""
     if kind is ConditionFailed:
-        exit_code, grpc = CONDITION, f"{status('NotApplied')}, with the name `NotApplied` and no `cause`"
+        exit_code, grpc = CONDITION, f"{grpc_status('NotApplied')}, with the name `NotApplied` and no `cause`"
     yield f"### {name}"
-    yield from map(paragraph, prose(source.doc).split("\n\n"))
+    yield from map(paragraph, to_markdown(source.doc).split("\n\n"))
     yield bullets(
         [
-            f"Base class: {link(kind.__bases__[0].__name__)}",
+            f"Base class: {link_to_error(kind.__bases__[0].__name__)}",
             f"Retry: [`{kind.retry.name}`](#whether-to-retry)",
             f"Exit code: {exit_code}{OTHER_EXITS.get(name, '')}",
             f"gRPC status: {grpc}" if grpc else "",
-            *(f"Attribute `{member}`: {prose(doc)}" for member, doc in members),
+            *(f"Attribute `{member}`: {to_markdown(doc)}" for member, doc in members),
         ]
     )

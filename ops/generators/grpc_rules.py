@@ -20,8 +20,16 @@ LEFT_OUT: Final = {
     "remaining": "the program judges that by its own clock",
 }
 """Python methods that the gRPC API omits, each with the reason."""
-OF_CLIENT: Final = ("reach", "exists", "primitives", "namespaces", "delete_namespace", "transact", "locks")
-DROPPED: Final = frozenset(
+CLIENT_METHODS: Final = (
+    "reach",
+    "exists",
+    "primitives",
+    "namespaces",
+    "delete_namespace",
+    "transact",
+    "locks",
+)
+PYTHON_ONLY_ARGUMENTS: Final = frozenset(
     {
         "default",
         "reentrant",
@@ -40,10 +48,10 @@ DROPPED: Final = frozenset(
 )
 """Arguments that the gRPC API omits because they only make sense in Python. As there is no ``default``, a
 missing result is an absent field."""
-NOTES: Final = ("error",)
+INFORMATIONAL_FIELDS: Final = ("error",)
 """Optional text fields that are only for human readers, and so must never make a call fail. Clients fix their
 encoding and truncate them, and an older service may ignore them."""
-OF_MOVES: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
+SESSION_MOVE_FIELDS: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
 """Ping fields for moving a session to another node. They need no ``api_version``, because `is_movable` in the
 response says whether the service used them."""
 RESERVED: Final = frozenset(
@@ -97,7 +105,7 @@ RESERVED: Final = frozenset(
     }
 )
 """Names that no argument may have, because the API, Go or Java reserves them."""
-SPLITS: Final = frozenset(
+SPLITTABLE_METHODS: Final = frozenset(
     {
         "get_many",
         "put_many",
@@ -113,7 +121,7 @@ SPLITS: Final = frozenset(
 )
 """Methods whose list argument a client may split over several requests, since they are not atomic anyway."""
 
-COMPARES: Final = {
+COMPARING_METHODS: Final = {
     "Map.compare_and_set": "get",
     "Map.remove": "get",
     "SortedMap.compare_and_set": "get",
@@ -128,31 +136,31 @@ COMPARES: Final = {
 """Methods that compare stored values with a given value, each mapped to the method that reads the stored
 values. The service compares bytes, but different bytes can decode to the same value of the client's type. So
 the client also reads the stored values and compares them itself."""
-RELEASING: Final = frozenset({"release", "resign", "leave"})
+RELEASING_METHODS: Final = frozenset({"release", "resign", "leave"})
 """Methods that end a grant, and report success even if an earlier attempt has already ended it."""
-ENDING: Final = RELEASING | {"complete", "fail", "complete_many"}
+GRANT_ENDING_METHODS: Final = RELEASING_METHODS | {"complete", "fail", "complete_many"}
 """Methods after which the program no longer holds the grants that it passed to them."""
 SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
 """Methods that take or end a grant, but that clients never resend, because the other parties may have counted
 the first attempt."""
-PROBE: Final = "reach"
+PROBE_METHOD: Final = "reach"
 """The connectivity check. It only reads, and does not wait if no session can be opened."""
-READING: Final = (PROBE, "exists", "position", "wait_for", "wait_for_change")
+READ_ONLY_METHODS: Final = (PROBE_METHOD, "exists", "position", "wait_for", "wait_for_change")
 """Methods that only read although they take no ``read`` argument, so clients may resend them."""
 LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
 """Methods that read like ``get``, but offer no choice of the consistency level."""
 REPEATABLE: Final = ("Latch.wait",)
 """Methods that wait in the cluster like calls that acquire something, but change nothing, so clients may
 resend them."""
-WAITING: Final = ("wait_for", "wait_for_change", "send_all")
+WAITING_METHODS: Final = ("wait_for", "wait_for_change", "send_all")
 """Methods that acquire nothing but wait for the effect of another call. Clients must not queue later calls
 behind them."""
-BY_BYTES: Final = ("Multimap",)
+COMPARED_BY_BYTES: Final = ("Multimap",)
 """Primitive types that compare values by their encoded bytes, as all types compare keys."""
 
 VALUE_TYPES: Final = "[VMR]"
 """A pattern for the type variables of values. The API has one type for all values."""
-NAMES: Final = {
+API_TYPE_NAMES: Final = {
     "bool": "bool",
     "int": "int",
     "str": "str",
@@ -165,7 +173,7 @@ NAMES: Final = {
     "Any": "value",
     "Position": "position",
     "str | bytes": "key",
-    "Numbered | int": "int",
+    "LeaseLike | int": "int",
     "Candidate | int": "int",
     "type | str": "str",
     "KvLease": "int",
@@ -174,7 +182,7 @@ NAMES: Final = {
 }
 """Maps Python types to the gRPC API's types. A `KvLease` may outlive the session, so it is identified by its
 number."""
-RETYPED: Final = {
+TYPE_OVERRIDES: Final = {
     "Member.id": "Key",
     "Reply.id": "Key",
     "KeyRange.start": "Key | None",
@@ -215,7 +223,7 @@ UNIONS: Final = {
         "outcome": "EtcdOutcome",
     },
 }
-EVENTS: Final = {
+EVENT_TYPES: Final = {
     "CounterMap": ("Key", "int"),
     "Election": ("", "Leadership"),
     "Etcd": ("bytes", "EtcdEntry"),
@@ -230,7 +238,7 @@ EVENTS: Final = {
     "WorkQueue": ("int", "Value"),
 }
 """The (key type, value type) of each primitive's watch events, if they differ from a map's."""
-DOCS: Final = {
+DOC_OVERRIDES: Final = {
     "Client": "Calls that concern no single primitive.",
     "ReadLock": "The side of a read-write lock that many readers hold together.",
     "WriteLock": "The side of a read-write lock that one writer holds alone.",
@@ -292,7 +300,7 @@ ERROR_DOCS: Final = {
 """Descriptions of the errors in ``ERRORS``, and of errors whose docstrings are Python-specific."""
 
 SESSION: Final = Field("session", "str", doc="From SessionService.Open. Calls that hold nothing need none.")
-UNTIL: Final = "The program may rely on it until its own clock shows this time, in microseconds."
+UNTIL_DOC: Final = "The program may rely on it until its own clock shows this time, in microseconds."
 MESSAGES: Final = (
     Message("ClientTarget", "target", [SESSION], "The session of a call."),
     Message(
@@ -459,9 +467,9 @@ MESSAGES: Final = (
         [
             Field("session", "str", doc="The session's id, for the targets of calls."),
             Field("clock", "int", doc="That of the latest ping."),
-            Field("until", "int", doc=f"The session. {UNTIL}"),
+            Field("until", "int", doc=f"The session. {UNTIL_DOC}"),
             Field("held", "int", "list", doc="The grants that this message is about."),
-            Field("held_until", "int", "list", doc=f"For each of them: {UNTIL} 0: it is lost."),
+            Field("held_until", "int", "list", doc=f"For each of them: {UNTIL_DOC} 0: it is lost."),
             Field(
                 "state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."
             ),
@@ -550,17 +558,17 @@ def uses_grants(schema: Schema, service: Service, method: Method) -> bool:
     return service.target == "HeldTarget" or any(one.type == "held" for one in fields)
 
 
-def is_repeated(schema: Schema, service: Service, method: Method) -> bool:
+def is_resent(schema: Schema, service: Service, method: Method) -> bool:
     """Whether clients resend this write if its session moved to another node before the result arrived."""
     if f"{service.name}.{method.name}" in SENT_ONCE:
         return False
     if uses_grants(schema, service, method):
-        return method.name in ENDING | {"check", "extend", "receive"}
+        return method.name in GRANT_ENDING_METHODS | {"check", "extend", "receive"}
     return find_grant(schema, method) is not None
 
 
 class Comparison(NamedTuple):
-    """Where the request of a method in ``COMPARES`` has the value that it looks for."""
+    """Where the request of a method in ``COMPARING_METHODS`` has the value that it looks for."""
 
     reader: Method
     within: int
@@ -572,9 +580,10 @@ class Comparison(NamedTuple):
     value: int
 
 
-def comparison(schema: Schema, service: Service, method: Method) -> Comparison | None:
-    """Returns the reader and the field numbers for a method in ``COMPARES``, or None for any other method."""
-    reader = COMPARES.get(f"{service.name}.{method.name}")
+def find_comparison(schema: Schema, service: Service, method: Method) -> Comparison | None:
+    """Returns the reader and the field numbers for a method in ``COMPARING_METHODS``, or None for any other
+    method."""
+    reader = COMPARING_METHODS.get(f"{service.name}.{method.name}")
     if reader is None:
         return None
     fields = schema.messages[method.request].fields

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.ops.generators.page_text import WIDTH, from_reference
 
-_EXAMPLE: Final = "Example: "
+_EXAMPLE_PREFIX: Final = "Example: "
 """The prefix of a help paragraph that is an example command line."""
 _LITERAL: Final = re.compile(
     r"""
@@ -25,34 +25,38 @@ _LITERAL: Final = re.compile(
 )
 """Matches text that must be shown literally: quoted words, options, dashes, and words with symbols, such as
 variables and URLs. Markdown would alter some of it unless it is marked as code."""
-_UNBROKEN: Final = re.compile(r"\[[^]]+\]\([^)]+\)|`[^`]+`| (?=(?:\d+[.)]|[-+#]) )")
+_UNBREAKABLE: Final = re.compile(r"\[[^]]+\]\([^)]+\)|`[^`]+`| (?=(?:\d+[.)]|[-+#]) )")
 """Matches text in which a line must not break: links, inline code, and a space before a word that would begin
 a list."""
 
 
-def paragraphs(text: str) -> list[str]:
+def help_to_paragraphs(text: str) -> list[str]:
     """Returns the paragraphs of a help text as Markdown."""
-    found = []
+    converted = []
     for paragraph in text.split("\n\n"):
         line = " ".join(paragraph.split())
-        is_example = line.startswith(_EXAMPLE)
-        found.append(f"```sh\n{line.removeprefix(_EXAMPLE)}\n```" if is_example else wrapped(inline(line)))
-    return found
+        is_example = line.startswith(_EXAMPLE_PREFIX)
+        converted.append(
+            f"```sh\n{line.removeprefix(_EXAMPLE_PREFIX)}\n```"
+            if is_example
+            else wrap_markdown(mark_literals(line))
+        )
+    return converted
 
 
-def inline(text: str) -> str:
+def mark_literals(text: str) -> str:
     """Marks the literal parts of a text as code, and links the pages that it names."""
-    return _LITERAL.sub(lambda found: _marked(found[0]), text)
+    return _LITERAL.sub(lambda match: _format_literal(match[0]), text)
 
 
-def _marked(literal: str) -> str:
+def _format_literal(literal: str) -> str:
     if literal.startswith("docs/"):
         return from_reference(f"[{literal}]({literal})")
     return "`{}`".format(literal.strip('`"'))
 
 
-def wrapped(text: str, indent: str = "") -> str:
+def wrap_markdown(text: str, indent: str = "") -> str:
     """Wraps a paragraph of Markdown. ``indent`` begins each line but the first."""
-    joined = _UNBROKEN.sub(lambda found: found[0].replace(" ", "\0"), text)
-    lines = fill(joined, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+    protected = _UNBREAKABLE.sub(lambda match: match[0].replace(" ", "\0"), text)
+    lines = fill(protected, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
     return lines.replace("\0", " ")

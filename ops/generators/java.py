@@ -11,11 +11,19 @@ from typing import Final
 
 import quorate
 from quorate.ops.generators import grpc_rules as rules
-from quorate.ops.generators.specification import Dependencies, commented
+from quorate.ops.generators.specification import Dependencies, format_comment
 from quorate.primitives.handles.marks import ALONE, READ, WRITE, get_request_kind
-from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
+from quorate.router.languages.schema import (
+    SCHEMA_FILE,
+    Field,
+    Message,
+    Method,
+    Schema,
+    Service,
+    to_pascal_case,
+)
 
-FOLDER: Final = FILE.parent / "java" / "src" / "generated" / "quorate"
+FOLDER: Final = SCHEMA_FILE.parent / "java" / "src" / "generated" / "quorate"
 HEAD: Final = "// Do not edit: `make generated` writes this file from the Python handles.\npackage quorate;\n"
 IMPORTS: Final = (
     "com.fasterxml.jackson.core.type.TypeReference",
@@ -42,15 +50,15 @@ SCALARS: Final = {
     "held": ("Held", "Codec.HELD"),
 }
 """Maps each scalar type of the API to its Java type and its codec."""
-ADDED_LAST: Final = {"TaskInfo": '""'}
+LATE_COMPONENT_DEFAULTS: Final = {"TaskInfo": '""'}
 """Records that gained their last component after they were released, each with that component's default
 value."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
-NEIGHBOURS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
+NEIGHBOUR_READS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
 """Read methods that may return a different key from the one passed to them."""
-_TIMED_OUT: Final = "The time limit is over. The error says whether the call may have taken effect."
-_COMPUTE: Final = """\
+_TIMED_OUT_DOC: Final = "The time limit is over. The error says whether the call may have taken effect."
+_COMPUTE_TEMPLATE: Final = """\
 /**
  * Stores the function's result, and returns it. The function gets the present value, or null if there is
  * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
@@ -67,15 +75,15 @@ public V compute(%sUnaryOperator<V> function, Option... options) {
     }
 }
 """
-_OF_MAPS: Final = _COMPUTE % (
+_MAP_COMPUTE: Final = _COMPUTE_TEMPLATE % (
     "K key, ",
     "key, ",
     "old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)",
 )
-BY_HAND: Final = {
-    "Map": _OF_MAPS,
-    "SortedMap": _OF_MAPS,
-    "Value": _COMPUTE % ("", "", "replace(value, old == null ? 0 : old.revision(), rest)"),
+HANDWRITTEN_METHODS: Final = {
+    "Map": _MAP_COMPUTE,
+    "SortedMap": _MAP_COMPUTE,
+    "Value": _COMPUTE_TEMPLATE % ("", "", "replace(value, old == null ? 0 : old.revision(), rest)"),
     "WorkQueue": """\
 /**
  * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
@@ -140,21 +148,23 @@ public void serve(Function<V, V> handler) {
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    found = {}
+    sources = {}
     for name, text in _Writer(schema).classes():
         imports = "".join(
-            f"import {one};\n" for one in IMPORTS if re.search(rf"\b{one.split('.')[-1]}\b", text)
+            f"import {class_path};\n"
+            for class_path in IMPORTS
+            if re.search(rf"\b{class_path.split('.')[-1]}\b", text)
         )
-        found[FOLDER / f"{name}.java"] = _join((HEAD, imports, text), "\n")
-    return found
+        sources[FOLDER / f"{name}.java"] = _join((HEAD, imports, text), "\n")
+    return sources
 
 
-def _join(parts: Iterable[str], between: str = ", ") -> str:
-    return between.join(filter(None, parts))
+def _join(parts: Iterable[str], separator: str = ", ") -> str:
+    return separator.join(filter(None, parts))
 
 
-def _name(name: str) -> str:
-    return RESERVED.get(name) or name[0] + camel(name)[1:]
+def _java_name(name: str) -> str:
+    return RESERVED.get(name) or name[0] + to_pascal_case(name)[1:]
 
 
 def _find_request_kind(service: Service, method: Method) -> str:
@@ -166,19 +176,19 @@ def _find_request_kind(service: Service, method: Method) -> str:
     return get_request_kind(getattr(kind, method.name, None))
 
 
-def _exception(kind: str) -> str:
+def _exception_name(kind: str) -> str:
     return f"{kind.removesuffix('Error') or 'Quorate'}Exception"
 
 
-def _angled(variables: str) -> str:
+def _type_parameter_list(variables: str) -> str:
     return f"<{_join(variables)}>" if variables else ""
 
 
-def _codecs(variables: str) -> list[str]:
+def _codec_parameters(variables: str) -> list[str]:
     return [f"Codec<{one}> {one.lower()}" for one in variables]
 
 
-def _block(head: str, *members: str) -> str:
+def _format_block(head: str, *members: str) -> str:
     body = _join((one and one.rstrip("\n") + "\n" for one in members), "\n")
     return f"{head} {{\n{textwrap.indent(body, '    ')}}}\n"
 
@@ -190,35 +200,35 @@ class _Writer:
         self.services: Final = {one.name: one for one in schema.services if one.target}
         self.dependencies: Final = Dependencies(schema)
         self.errors: Final = schema.errors | {"TimedOut": "Cancelled"}
-        self.error_docs: Final = schema.error_docs | {"TimedOut": _TIMED_OUT}
+        self.error_docs: Final = schema.error_docs | {"TimedOut": _TIMED_OUT_DOC}
         self.options: Final[dict[str, set[str]]] = {}
         """Maps each option's name to the Java types that it has in the methods generated so far."""
 
     def classes(self) -> Iterator[tuple[str, str]]:
         """Yields the name and source text of each Java class."""
         for name, service in self.services.items():
-            yield self.class_name(name), self.service(service)
+            yield self.class_name(name), self.service_class(service)
         for name, message in self.messages.items():
             if message.role in ("record", "union", "event"):
                 yield name, self.record(message)
         for kind, parent in self.errors.items():
-            name = _exception(kind)
+            name = _exception_name(kind)
             yield (
                 name,
-                self.doc(self.error_docs[kind])
-                + _block(
-                    f"public class {name} extends {_exception(parent)}",
+                self.javadoc(self.error_docs[kind])
+                + _format_block(
+                    f"public class {name} extends {_exception_name(parent)}",
                     "private static final long serialVersionUID = 1;",
                     "/** Makes one, as for a test. */\n"
-                    + _block(
+                    + _format_block(
                         f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'
                     ),
-                    _block(
+                    _format_block(
                         f"{name}(String kind, String message, Retry retry)", "super(kind, message, retry);"
                     ),
                 ),
             )
-        yield "Wire", self.wire()
+        yield "Wire", self.wire_class()
         yield "Option", self.option_class()
 
     # --- Names and types ------------------------------------------------------------------------------
@@ -228,7 +238,7 @@ class _Writer:
             return f"Distributed{name}"
         return "Primitives" if name == "Client" else name
 
-    def variables(self, name: str) -> str:
+    def type_variables(self, name: str) -> str:
         used = self.dependencies.of(name)
         return "K" * ("key" in used) + "V" * ("value" in used)
 
@@ -237,42 +247,50 @@ class _Writer:
             return SCALARS[name][0]
         if name in self.messages and self.messages[name].role == "pair":
             return f"Map.Entry<{_join(self.type(one.type) for one in self.messages[name].fields)}>"
-        return self.class_name(name) + _angled(self.variables(name))
+        return self.class_name(name) + _type_parameter_list(self.type_variables(name))
 
     def field_type(self, field: Field, *, is_argument: bool = False) -> str:
-        one = self.type(field.type)
+        item_type = self.type(field.type)
         return {
-            "one": UNBOXED.get(one, one),
-            "optional": one,
-            "dict": one.replace("Map.Entry", "Map", 1),
-            "list": f"Collection<? extends {one}>" if is_argument else f"List<{one}>",
+            "one": UNBOXED.get(item_type, item_type),
+            "optional": item_type,
+            "dict": item_type.replace("Map.Entry", "Map", 1),
+            "list": f"Collection<? extends {item_type}>" if is_argument else f"List<{item_type}>",
         }[field.label]
 
     def codec(self, name: str) -> str:
         return (
-            SCALARS[name][1] if name in SCALARS else f"Wire.of{name}({_join(self.variables(name).lower())})"
+            SCALARS[name][1]
+            if name in SCALARS
+            else f"Wire.of{name}({_join(self.type_variables(name).lower())})"
         )
 
     def read(self, field: Field) -> str:
         return f"in.{field.label}({field.number}, {self.codec(field.type)})"
 
-    def doc(self, text: str, tags: Iterable[str] = ()) -> str:
-        def code(found: re.Match[str]) -> str:
-            word = re.sub(r"\b[a-z][a-z_]*\b", lambda it: _name(it[0]), found[1])
+    def javadoc(self, text: str, tags: Iterable[str] = ()) -> str:
+        def format_code(match: re.Match[str]) -> str:
+            word = re.sub(r"\b[a-z][a-z_]*\b", lambda identifier: _java_name(identifier[0]), match[1])
             return f"<code>{self.class_name(word)}</code>"
 
-        def marked(part: str) -> str:
+        def to_html(part: str) -> str:
             part = html.escape(part, quote=False).replace("*/", "*&#47;").replace("@", "&#64;")
-            part = re.sub(r"`+([^`]+)`+", code, part).replace("\\", "&#92;").replace("Fails with", "Throws")
+            part = (
+                re.sub(r"`+([^`]+)`+", format_code, part)
+                .replace("\\", "&#92;")
+                .replace("Fails with", "Throws")
+            )
             part = re.sub(r"\binfinity\b|\bInfinite\b", "<code>Quorate.FOREVER</code>", part)
             return re.sub(
                 r"(?<=[\w,][ >])[A-Z]\w+",
-                lambda it: _exception(it[0]) if it[0] in self.errors else it[0],
+                lambda name_match: (
+                    _exception_name(name_match[0]) if name_match[0] in self.errors else name_match[0]
+                ),
                 part,
             )
 
-        body = _join((marked(part.strip()) for part in text.split("\n\n")), "\n\n<p>")
-        lines = commented(_join((body, *(f"@{marked(tag)}" for tag in tags)), "\n\n"), " * ", 102)
+        body = _join((to_html(part.strip()) for part in text.split("\n\n")), "\n\n<p>")
+        lines = format_comment(_join((body, *(f"@{to_html(tag)}" for tag in tags)), "\n\n"), " * ", 102)
         return f"/**\n{lines} */\n" if lines else ""
 
     def signature(self, fields: list[Field], doc: str, *more: str) -> tuple[str, list[str]]:
@@ -282,21 +300,21 @@ class _Writer:
         self.add_options(optional)
         names = _join((*(f"`{one.name}` ({self.type(one.type)})" for one in optional), *more)) or "none"
         tags = [
-            *(f"param {_name(one.name)} {one.doc}" for one in required if one.doc),
+            *(f"param {_java_name(one.name)} {one.doc}" for one in required if one.doc),
             f"param options {names}",
         ]
-        parameters = [f"{self.field_type(one, is_argument=True)} {_name(one.name)}" for one in required]
-        return self.doc(doc, tags), parameters
+        parameters = [f"{self.field_type(one, is_argument=True)} {_java_name(one.name)}" for one in required]
+        return self.javadoc(doc, tags), parameters
 
     def add_options(self, optional: list[Field]) -> None:
         """Records the optional fields that need a factory method in the Java class ``Option``."""
-        for one in optional:
-            kind = "Object" if self.variables(one.type) else self.type(one.type)
-            self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
+        for field in optional:
+            kind = "Object" if self.type_variables(field.type) else self.type(field.type)
+            self.options.setdefault(_java_name(field.name), set()).add(UNBOXED.get(kind, kind))
 
-    def argument(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
-        codec = "Codec.NOTE" if field.name in rules.NOTES else self.codec(field.type)
-        name, start = _name(field.name), f"{field.number}, {codec}"
+    def argument_call(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
+        codec = "Codec.NOTE" if field.name in rules.INFORMATIONAL_FIELDS else self.codec(field.type)
+        name, start = _java_name(field.name), f"{field.number}, {codec}"
         if field.since:
             return f'.optionSince({field.since}, {start}, "{name}")'
         if field.label == "optional" or is_inherited:
@@ -309,104 +327,132 @@ class _Writer:
 
     # --- Services -------------------------------------------------------------------------------------
 
-    def service(self, service: Service) -> str:
-        name, variables = self.class_name(service.name), self.variables(service.name)
+    def service_class(self, service: Service) -> str:
+        name, variables = self.class_name(service.name), self.type_variables(service.name)
         head = f"public {'final ' * (service.name != 'Client')}class {self.type(service.name)}"
-        state = [f"private final {one};" for one in _codecs(variables)]
+        state = [f"private final {one};" for one in _codec_parameters(variables)]
         setup = [f"this.{one} = {one};" for one in variables.lower()]
         members = [
-            text for one in self.services.values() if one.parent == service.name for text in self.openers(one)
+            text
+            for child in self.services.values()
+            if child.parent == service.name
+            for text in self.openers(child)
         ]
         if service.target == "HeldTarget":
-            held, until, ticket, *own = self.messages[service.name].fields
-            head, first = f"{head} extends Held", "Fields in"
+            held, until, ticket, *own_fields = self.messages[service.name].fields
+            head, first_parameter = f"{head} extends Held", "Fields in"
             state.append("private final Fields fields;")
             lease = _join(map(self.read, (held, until, ticket)))
             setup = [f"super(in.session, {lease});", "fields = in;", *setup]
             # These getters decode lazily, so that a task with a bad value still reaches its worker.
             members += [
-                self.doc(one.doc)
-                + _block(
-                    f"public {self.field_type(one)} {_name(one.name)}()",
-                    f"return fields.decode(in -> {self.read(one)});",
+                self.javadoc(field.doc)
+                + _format_block(
+                    f"public {self.field_type(field)} {_java_name(field.name)}()",
+                    f"return fields.decode(in -> {self.read(field)});",
                 )
-                for one in own
+                for field in own_fields
             ]
         else:
-            first = "Request.Target target"
-            state.append(f"final {first};")
+            first_parameter = "Request.Target target"
+            state.append(f"final {first_parameter};")
             setup.append("this.target = target;")
         forms = [
-            self.forms(service, one)
-            for one in service.methods
-            if one.request != "ClientServiceTransactRequest"
+            self.method_variants(service, method)
+            for method in service.methods
+            if method.request != "ClientServiceTransactRequest"
         ]
-        members += [*(one[0] for one in forms), BY_HAND.get(service.name, "")]
-        for at, view, getter, doc in (
+        members += [*(one[0] for one in forms), HANDWRITTEN_METHODS.get(service.name, "")]
+        for form_index, view, getter, doc in (
             (1, "Async", "async", "The same calls, with futures for their results."),
             (2, "Steps", "step", "The same calls, as steps of a transaction. It refuses those that wait."),
         ):
             members += [
-                self.doc(doc) + _block(f"public {view} {getter}()", f"return new {view}();"),
-                self.doc(doc)
-                + _block(f"public final class {view}", f"private {view}() {{}}", *(one[at] for one in forms)),
+                self.javadoc(doc) + _format_block(f"public {view} {getter}()", f"return new {view}();"),
+                self.javadoc(doc)
+                + _format_block(
+                    f"public final class {view}",
+                    f"private {view}() {{}}",
+                    *(one[form_index] for one in forms),
+                ),
             ]
-        make = _block(f"{name}({_join((first, *_codecs(variables)))})", "\n".join(setup))
+        constructor = _format_block(
+            f"{name}({_join((first_parameter, *_codec_parameters(variables)))})", "\n".join(setup)
+        )
         doc = "Opens primitives by name, without I/O." if service.name == "Client" else service.doc
-        return self.doc(doc) + _block(head, "\n".join(state), make, *members)
+        return self.javadoc(doc) + _format_block(head, "\n".join(state), constructor, *members)
 
     def openers(self, service: Service) -> Iterator[str]:
         inherited = {one.name for one in self.messages[self.services[service.parent].target].fields}
         fields = self.messages[service.target].fields[1:]
         doc, parameters = self.signature([one for one in fields if one.name not in inherited], service.doc)
-        name, variables = _name(service.opener), self.variables(service.name)
-        new = "".join(one for one in variables if one not in self.variables(service.parent))
-        chain = "".join(f"\n    {self.argument(one, is_inherited=one.name in inherited)}" for one in fields)
-        by_bytes = str(service.name in rules.BY_BYTES).lower()
-        for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new)]:
+        name, variables = _java_name(service.opener), self.type_variables(service.name)
+        new_variables = "".join(one for one in variables if one not in self.type_variables(service.parent))
+        chain = "".join(
+            f"\n    {self.argument_call(one, is_inherited=one.name in inherited)}" for one in fields
+        )
+        by_bytes = str(service.name in rules.COMPARED_BY_BYTES).lower()
+        for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new_variables)]:
             tokens = {
                 "K": ("Class<K> keyType", "keyType, true"),
                 "V": (f"{token}<V> valueType", f"valueType{getter}, {by_bytes}"),
             }
-            listed = _join((*parameters, *(tokens[one][0] for one in new), "Option... options"))
-            yield doc + _block(
-                _join(("public", _angled(new), self.type(service.name), f"{name}({listed})"), " "),
-                "".join(f"{_codecs(one)[0]} = target.link().values.codec({tokens[one][1]});\n" for one in new)
+            parameter_list = _join(
+                (*parameters, *(tokens[one][0] for one in new_variables), "Option... options")
+            )
+            yield doc + _format_block(
+                _join(
+                    (
+                        "public",
+                        _type_parameter_list(new_variables),
+                        self.type(service.name),
+                        f"{name}({parameter_list})",
+                    ),
+                    " ",
+                ),
+                "".join(
+                    f"{_codec_parameters(one)[0]} = target.link().values.codec({tokens[one][1]});\n"
+                    for one in new_variables
+                )
                 + f'var opened = new Request(target, "{name}", null, options){chain};\n'
                 + f"return new {self.type(service.name)}({_join(('opened.target()', *variables.lower()))});",
             )
 
     def request(self, service: Service, method: Method, result: str) -> str:
         fields = self.messages[method.request].fields[1:]
-        is_read = rules.is_read(self.schema, service, method) or method.name == rules.PROBE
-        plain = "READ" if is_read or method.name in rules.READING else "WRITE"
-        mode = {"taking": "TAKE", "pulling": "PULL", "plain": plain}.get(method.kind, "READ")
+        is_read = rules.is_read(self.schema, service, method) or method.name == rules.PROBE_METHOD
+        plain_mode = "READ" if is_read or method.name in rules.READ_ONLY_METHODS else "WRITE"
+        mode = {"taking": "TAKE", "pulling": "PULL", "plain": plain_mode}.get(method.kind, "READ")
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
-        chain += [self.argument(one, method.splits) for one in fields]
+        chain += [self.argument_call(one, method.splits) for one in fields]
         turn = READ if is_read else _find_request_kind(service, method)
         if method.name == "compare_and_set":
             turn = WRITE  # `compares` overrides this for a value that has several encodings.
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
-        if method.name in rules.WAITING:
+        if method.name in rules.WAITING_METHODS:
             chain.append(".waiting()")
         if f"{service.name}.{method.name}" in rules.REPEATABLE:
             chain.append(".harmless()")
-        if method.name in NEIGHBOURS:
+        if method.name in NEIGHBOUR_READS:
             chain.append(".ofAllKeys()")
         if grant := rules.find_grant(self.schema, method):
             chain.append(f".grants({self.number(grant.name, 'ticket')})")
-        if rules.is_repeated(self.schema, service, method):
-            ending = "ALWAYS_TRUE" if method.name in rules.RELEASING else "UNKNOWN_IF_FALSE"
-            chain.append(f".repeats(Request.Repeat.{ending if method.name in rules.ENDING else 'PLAIN'})")
-        if found := rules.comparison(self.schema, service, method):
-            level = next(one for one in self.messages[found.reader.request].fields if one.name == "read")
-            lists = str(found.reader.kind == "listing").lower()
-            reader = f'new Comparison.Reader("{service.path(found.reader)}", {level.number}, {lists})'
-            chain.append(f".compares(v, {found.within}, {found.key}, {found.value},\n        {reader})")
+        if rules.is_resent(self.schema, service, method):
+            ending = "ALWAYS_TRUE" if method.name in rules.RELEASING_METHODS else "UNKNOWN_IF_FALSE"
+            chain.append(
+                f".repeats(Request.Repeat.{ending if method.name in rules.GRANT_ENDING_METHODS else 'PLAIN'})"
+            )
+        if comparison := rules.find_comparison(self.schema, service, method):
+            level = next(one for one in self.messages[comparison.reader.request].fields if one.name == "read")
+            lists = str(comparison.reader.kind == "listing").lower()
+            reader = f'new Comparison.Reader("{service.path(comparison.reader)}", {level.number}, {lists})'
+            chain.append(
+                f".compares(v, {comparison.within}, {comparison.key}, {comparison.value},\n        {reader})"
+            )
         if service.target == "HeldTarget":
             chain += [
-                f".ends(List.of({service.name}.this))" * (method.name in rules.ENDING),
+                f".ends(List.of({service.name}.this))" * (method.name in rules.GRANT_ENDING_METHODS),
                 ".limits(limit)" * (method.name == "extend"),
                 ".receives()" * (method.name == "receive"),
                 ".falseIfLost()" * (result == "Boolean"),
@@ -427,7 +473,7 @@ class _Writer:
             return self.type(field.type), f"in.sum({field.number})" if method.splits else self.read(field)
         return self.field_type(field), self.read(field)
 
-    def forms(self, service: Service, method: Method) -> tuple[str, str, str]:
+    def method_variants(self, service: Service, method: Method) -> tuple[str, str, str]:
         """Returns three Java variants of a method: one blocks, one returns a future, and one returns a
         transaction step. Watches and listings have only the first."""
         fields = self.messages[method.request].fields[1:]
@@ -436,100 +482,124 @@ class _Writer:
         result, read = self.result(method)
         request = self.request(service, method, result)
 
-        def form(returns: str, body: str) -> str:
-            head = f"public {returns} {_name(method.name)}({_join(parameters)})"
-            return doc + _block(head, f"{'return ' * (returns != 'void')}{body};")
+        def format_variant(returns: str, body: str) -> str:
+            head = f"public {returns} {_java_name(method.name)}({_join(parameters)})"
+            return doc + _format_block(head, f"{'return ' * (returns != 'void')}{body};")
 
         if method.kind == "watching":
-            asked = {one.name: one.number for one in fields}
-            told = next(one.number for one in self.messages[method.response].fields if one.name == "position")
-            starts = (asked[one] for one in ("position", "initial", "revision") if one in asked)
-            numbers = _join(map(str, (told, asked["position"], *starts)))
-            return form(f"Watch<{result}>", f"new Watch<>({request},\n    in -> {read}, {numbers})"), "", ""
+            request_numbers = {one.name: one.number for one in fields}
+            position_number = next(
+                one.number for one in self.messages[method.response].fields if one.name == "position"
+            )
+            starts = (
+                request_numbers[one] for one in ("position", "initial", "revision") if one in request_numbers
+            )
+            numbers = _join(map(str, (position_number, request_numbers["position"], *starts)))
+            return (
+                format_variant(f"Watch<{result}>", f"new Watch<>({request},\n    in -> {read}, {numbers})"),
+                "",
+                "",
+            )
         if method.kind in ("listing", "pulling"):
-            kind, more = "Observing" if method.name == "observe" else "Cursor", ""
+            kind, extra_arguments = "Observing" if method.name == "observe" else "Cursor", ""
             if method.name in ("tail", "consume"):
-                kind, more = "Following", f", {self.number(method.request, 'from')}"
-            return form(f"Cursor<{result}>", f"new {kind}<>({request},\n    in -> {read}{more})"), "", ""
-        step = f"step().{_name(method.name)}({_join(one.split()[-1] for one in parameters)})"
+                kind, extra_arguments = "Following", f", {self.number(method.request, 'from')}"
+            return (
+                format_variant(
+                    f"Cursor<{result}>", f"new {kind}<>({request},\n    in -> {read}{extra_arguments})"
+                ),
+                "",
+                "",
+            )
+        step = f"step().{_java_name(method.name)}({_join(one.split()[-1] for one in parameters)})"
         step += ".bounded()" * (method.name in ("release", "resign"))
         return (
-            form(UNBOXED.get(result, result), f"{step}.call()"),
-            form(f"CompletableFuture<{result}>", f"{step}.start()"),
-            form(f"Step<{result}>", f"{request}\n    .step(in -> {read})"),
+            format_variant(UNBOXED.get(result, result), f"{step}.call()"),
+            format_variant(f"CompletableFuture<{result}>", f"{step}.start()"),
+            format_variant(f"Step<{result}>", f"{request}\n    .step(in -> {read})"),
         )
 
     # --- Messages -------------------------------------------------------------------------------------
 
     def record(self, message: Message) -> str:
-        fields, own = message.fields, self.type(message.name)
-        components = ",".join(f"\n    {self.field_type(one)} {_name(one.name)}" for one in fields)
+        fields, record_type = message.fields, self.type(message.name)
+        components = ",".join(f"\n    {self.field_type(one)} {_java_name(one.name)}" for one in fields)
         tags = [
-            f"param {_name(one.name)} {one.doc}{' Null if absent.' * (one.label == 'optional')}"
-            for one in fields
-            if one.doc or one.label == "optional"
+            f"param {_java_name(field.name)} {field.doc}{' Null if absent.' * (field.label == 'optional')}"
+            for field in fields
+            if field.doc or field.label == "optional"
         ]
         factories = self.factories(message) if message.name in self.dependencies.sent else ()
-        doc = self.doc(message.doc or f"The message `{message.name}`.", tags)
-        return doc + _block(f"public record {own}({components}\n)", *self.older(message), *factories)
+        doc = self.javadoc(message.doc or f"The message `{message.name}`.", tags)
+        return doc + _format_block(
+            f"public record {record_type}({components}\n)", *self.legacy_constructor(message), *factories
+        )
 
-    def older(self, message: Message) -> Iterator[str]:
+    def legacy_constructor(self, message: Message) -> Iterator[str]:
         """Yields the constructor that a record had before it gained its last component, if it is in
-        ``ADDED_LAST``."""
-        if message.name in ADDED_LAST:
+        ``LATE_COMPONENT_DEFAULTS``."""
+        if message.name in LATE_COMPONENT_DEFAULTS:
             *fields, added = message.fields
-            parameters = _join(f"{self.field_type(one)} {_name(one.name)}" for one in fields)
-            values = _join([*(_name(one.name) for one in fields), ADDED_LAST[message.name]])
-            doc = self.doc(f"Makes one without `{added.name}`.")
-            yield doc + _block(f"public {message.name}({parameters})", f"this({values});")
+            parameters = _join(f"{self.field_type(one)} {_java_name(one.name)}" for one in fields)
+            values = _join([*(_java_name(one.name) for one in fields), LATE_COMPONENT_DEFAULTS[message.name]])
+            doc = self.javadoc(f"Makes one without `{added.name}`.")
+            yield doc + _format_block(f"public {message.name}({parameters})", f"this({values});")
 
     def factories(self, message: Message) -> Iterator[str]:
-        fields, own = message.fields, self.type(message.name)
-        static = _join(("public static", _angled(self.variables(message.name)), own), " ")
+        fields, record_type = message.fields, self.type(message.name)
+        static = _join(
+            ("public static", _type_parameter_list(self.type_variables(message.name)), record_type), " "
+        )
         if message.role == "union":
             for field in fields:
-                value = "true" if field.type == "bool" else _name(field.name)
-                made = f"new {own}({_join(value if one is field else 'null' for one in fields)});"
-                yield self.doc(field.doc or f"One that is a `{field.name}`.") + (
-                    f"public static final {own} {field.name.upper()} = {made}"
+                value = "true" if field.type == "bool" else _java_name(field.name)
+                construction = (
+                    f"new {record_type}({_join(value if one is field else 'null' for one in fields)});"
+                )
+                yield self.javadoc(field.doc or f"One that is a `{field.name}`.") + (
+                    f"public static final {record_type} {field.name.upper()} = {construction}"
                     if field.type == "bool"
-                    else _block(f"{static} {value}({self.type(field.type)} {value})", f"return {made}")
+                    else _format_block(
+                        f"{static} {value}({self.type(field.type)} {value})", f"return {construction}"
+                    )
                 )
         elif any(one.label == "optional" for one in fields):
             doc, parameters = self.signature(fields, "Makes one. The options give its other components.")
             values = _join(
                 (
-                    f'given.take("{_name(one.name)}", '
-                    f"{'null' if self.variables(one.type) else self.codec(one.type)})"
-                    if one.label == "optional"
-                    else _name(one.name)
-                    for one in fields
+                    f'given.take("{_java_name(component.name)}", '
+                    f"{'null' if self.type_variables(component.type) else self.codec(component.type)})"
+                    if component.label == "optional"
+                    else _java_name(component.name)
+                    for component in fields
                 ),
                 ",\n    ",
             )
-            yield doc + _block(
+            yield doc + _format_block(
                 f"{static} of({_join((*parameters, 'Option... options'))})",
                 f'var given = new Options("{message.name}", options);\n'
-                f"return given.allTaken(new {own}(\n    {values}));",
+                f"return given.allTaken(new {record_type}(\n    {values}));",
             )
 
     def message_codec(self, message: Message) -> str:
-        own, variables = self.type(message.name), self.variables(message.name)
+        message_type, variables = self.type(message.name), self.type_variables(message.name)
         is_pair = message.role == "pair"
-        write, read = "null", f"new {own}({_join(('in', *variables.lower()))})"
+        write, read = "null", f"new {message_type}({_join(('in', *variables.lower()))})"
         if message.role != "held":
             write = "(out, it) -> out"
-            for one in message.fields:
-                put = {"one": "put", "optional": "putPresent"}.get(one.label, "putAll")
-                get = f"{_name('get_' * is_pair + one.name)}(){'.entrySet()' * (one.label == 'dict')}"
-                write += f"\n        .{put}({one.number}, {self.codec(one.type)}, it.{get})"
+            for field in message.fields:
+                put = {"one": "put", "optional": "putPresent"}.get(field.label, "putAll")
+                get = (
+                    f"{_java_name('get_' * is_pair + field.name)}(){'.entrySet()' * (field.label == 'dict')}"
+                )
+                write += f"\n        .{put}({field.number}, {self.codec(field.type)}, it.{get})"
             parts = ",".join(f"\n        {self.read(one)}" for one in message.fields)
-            read = f"Codec.pair({parts})" if is_pair else f"new {own}({parts})"
-        head = f"Codec<{own}> of{message.name}({_join(_codecs(variables))})"
+            read = f"Codec.pair({parts})" if is_pair else f"new {message_type}({parts})"
+        head = f"Codec<{message_type}> of{message.name}({_join(_codec_parameters(variables))})"
         body = f"return Codec.message(\n    {write},\n    in -> {read});"
-        return _block(_join(("static", _angled(variables), head), " "), body)
+        return _format_block(_join(("static", _type_parameter_list(variables), head), " "), body)
 
-    def wire(self) -> str:
+    def wire_class(self) -> str:
         target, steps, *options = self.messages["ClientServiceTransactRequest"].fields
         self.add_options(options)
         numbers = {
@@ -538,7 +608,7 @@ class _Writer:
             "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
             "CONSUME_FROM": self.messages["LogServiceConsumeRequest"].fields[2],
         }
-        for prefix, name, wanted in (
+        for prefix, name, field_names in (
             ("TASK", "Task", ("value",)),
             ("GRANT", "Grant", ("held", "until")),
             ("ENTRY", "LogEntry", ("index", "revision")),
@@ -546,29 +616,32 @@ class _Writer:
             ("INFO", "LogServiceInfoRequest", ("read",)),
         ):
             fields = self.messages[name].fields
-            numbers |= {f"{prefix}_{one.name}".upper(): one for one in fields if one.name in wanted}
+            numbers |= {f"{prefix}_{one.name}".upper(): one for one in fields if one.name in field_names}
         log = self.services["Log"]
-        info = log.path(next(one for one in log.methods if one.name == "info"))
+        info_path = log.path(next(one for one in log.methods if one.name == "info"))
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":
                 prefix = re.sub(r"\B(?=[A-Z])", "_", name.removeprefix("SessionService"))
                 numbers |= {f"{prefix}_{one.name}".upper(): one for one in message.fields}
         cases = "".join(
-            f'    case "{one}" -> new {_exception(one)}(message, retry);\n' for one in self.errors
+            f'    case "{error_kind}" -> new {_exception_name(error_kind)}(message, retry);\n'
+            for error_kind in self.errors
         )
         cases += "    default -> new QuorateException(kind, message, retry);\n"
         roles = ("record", "union", "event", "pair", "held")
-        return self.doc("The numbers of the session's fields, and the codecs of other messages.") + _block(
+        return self.javadoc(
+            "The numbers of the session's fields, and the codecs of other messages."
+        ) + _format_block(
             "final class Wire",
             "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
-            f'static final String LOG_INFO = "{info}";',
-            _block(
+            f'static final String LOG_INFO = "{info_path}";',
+            _format_block(
                 "static QuorateException error(String kind, String message, Retry retry)",
                 f"return switch (kind) {{\n{cases}}};",
             ),
-            _block(
+            _format_block(
                 "static void putTransactOptions(Request request)",
-                f"request{''.join(map(self.argument, options))};",
+                f"request{''.join(map(self.argument_call, options))};",
             ),
             *(self.message_codec(one) for one in self.messages.values() if one.role in roles),
         )
@@ -576,13 +649,15 @@ class _Writer:
     def option_class(self) -> str:
         def factory(name: str, kind: str, doc: str) -> str:
             head = f"public static Option {name}({kind} {name})"
-            return self.doc(doc) + _block(head, f'return new Option("{name}", {name});')
+            return self.javadoc(doc) + _format_block(head, f'return new Option("{name}", {name});')
 
         doc = "An optional argument. Each method lists its own, and throws InvalidArgument for any other."
-        return self.doc(doc) + _block(
+        return self.javadoc(doc) + _format_block(
             "public final class Option",
             "final String name;\nfinal Object value;",
-            _block("private Option(String name, Object value)", "this.name = name;\nthis.value = value;"),
+            _format_block(
+                "private Option(String name, Object value)", "this.name = name;\nthis.value = value;"
+            ),
             factory("timeout", "Duration", "Gives the call up after this time, with TimedOut."),
             *(
                 factory(name, kind, f"The argument `{name}`, which each method that has it describes.")

@@ -10,7 +10,7 @@ from typing import Any, Final
 from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.ops.generators.model import REFERENCE
-from quorate.ops.generators.page_text import bullets, flags_as_code, in_sections, page
+from quorate.ops.generators.page_text import bullets, flags_as_code, page, split_into_sections
 from quorate.shards.frontends.etcd.services.probes import Probes
 from quorate.shards.frontends.monitoring.metrics import DATABASE_FAMILIES, FAMILIES, PREFIX, Family
 
@@ -39,7 +39,7 @@ SECTIONS: Final = {
     "namespaces_over_quota": "Quotas and backups",
 }
 """Maps the first metric of each section to the section's title."""
-CONDITIONS: Final = {
+SECTION_INTROS: Final = {
     "Queues": "The node that leads a queue's group reports it, so add up with `max without (instance)`. "
     "Celery's work queue `celery/queue/NAME` has the `queue` NAME, and the rest of its name in `prefix`. "
     "`together` is the key of a co-located primitive. Other queues lack these two labels.",
@@ -90,27 +90,35 @@ Only processes with `--database` have these metrics:"""
 
 def files() -> dict[Path, str]:
     parts = [HEAD]
-    for title, families in in_sections({family.name: family for family in FAMILIES}, SECTIONS).items():
-        parts += [f"## {title}", CONDITIONS.get(title, ""), bullets(map(described, families))]
-    parts += [PROCESS, ETCD, bullets(of_etcd()), DATABASE, bullets(map(described, DATABASE_FAMILIES))]
+    for title, families in split_into_sections(
+        {family.name: family for family in FAMILIES}, SECTIONS
+    ).items():
+        parts += [f"## {title}", SECTION_INTROS.get(title, ""), bullets(map(format_family, families))]
+    parts += [
+        PROCESS,
+        ETCD,
+        bullets(etcd_metric_items()),
+        DATABASE,
+        bullets(map(format_family, DATABASE_FAMILIES)),
+    ]
     return {REFERENCE / "metrics.generated.md": page("shards/frontends/monitoring/metrics.py", *parts)}
 
 
-def entry(name: str, kind: str, labels: Sequence[str], text: str) -> str:
-    by = f" by {', '.join(f'`{label}`' for label in labels)}" if labels else ""
-    return f"**`{name}`** ({kind}{by}): {flags_as_code(text)}"
+def format_metric(name: str, kind: str, labels: Sequence[str], text: str) -> str:
+    by_labels = f" by {', '.join(f'`{label}`' for label in labels)}" if labels else ""
+    return f"**`{name}`** ({kind}{by_labels}): {flags_as_code(text)}"
 
 
-def described(family: Family[Any]) -> str:
-    return entry(PREFIX + family.name, family.kind, family.labels, f"{family.help} {family.notes}")
+def format_family(family: Family[Any]) -> str:
+    return format_metric(PREFIX + family.name, family.kind, family.labels, f"{family.help} {family.notes}")
 
 
-def of_etcd() -> Iterator[str]:
+def etcd_metric_items() -> Iterator[str]:
     """Yields a list item for each metric that is served under etcd's names. These metrics have no
     declarations, so this function scrapes the probe handler with stubs in place of a node."""
-    idle: Any = SimpleNamespace(headers=SimpleNamespace(member=0), leader=int, stored_bytes=int, changes=0)
-    answer = Probes(idle, idle, idle, idle, idle, watches=int).page("/metrics")
+    stub: Any = SimpleNamespace(headers=SimpleNamespace(member=0), leader=int, stored_bytes=int, changes=0)
+    answer = Probes(stub, stub, stub, stub, stub, watches=int).page("/metrics")
     assert answer is not None
     for family in text_string_to_metric_families(answer[1].decode()):
         [sample] = family.samples
-        yield entry(sample.name, family.type, [*sample.labels], family.documentation)
+        yield format_metric(sample.name, family.type, [*sample.labels], family.documentation)

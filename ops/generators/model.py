@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
 import quorate
-from quorate.primitives.public import home
+from quorate.primitives.public import defining_module_of
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 """The root directory of the repository."""
@@ -105,14 +105,14 @@ def is_private(docstring: str | None) -> bool:
     return docstring is not None and docstring.rstrip().endswith(":meta private:")
 
 
-def exported() -> dict[str, Any]:
+def public_objects() -> dict[str, Any]:
     """Returns the public names of ``quorate``, with their objects."""
     return {name: getattr(quorate, name) for name in quorate.__all__}
 
 
 def is_ours(kind: type) -> bool:
     """Whether Quorate defines the class."""
-    return home(kind).startswith("quorate.")
+    return defining_module_of(kind).startswith("quorate.")
 
 
 def lineage(kind: type) -> list[Class]:
@@ -140,49 +140,57 @@ def read_module(name: str) -> Module:
 @cache
 def class_of(kind: type) -> Class:
     """Reads a class from its source."""
-    module = read_module(home(kind))
+    module = read_module(defining_module_of(kind))
     node = next(one for one in module.body if isinstance(one, ast.ClassDef) and one.name == kind.__name__)
-    methods = [_method(one) for one in node.body if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)]
+    methods = [
+        _read_method(one) for one in node.body if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)
+    ]
     return Class(
         node.name,
         module,
         node.bases,
         doc=ast.get_docstring(node) or "",
-        fields=[*variables(node.body)],
-        attributes=[found for one in methods if one.name == "__init__" for found in _attributes(one)],
+        fields=[*read_variables(node.body)],
+        attributes=[
+            attribute for one in methods if one.name == "__init__" for attribute in _read_attributes(one)
+        ],
         methods=methods,
     )
 
 
-def variables(body: list[ast.stmt]) -> Iterator[Variable]:
+def read_variables(body: list[ast.stmt]) -> Iterator[Variable]:
     """Yields the assignments among statements, each with the docstring below it."""
-    for one, below in pairwise([*body, None]):
-        if isinstance(one, ast.Assign | ast.AnnAssign):
-            target = one.target if isinstance(one, ast.AnnAssign) else one.targets[0]
-            text = below.value if isinstance(below, ast.Expr) else None
+    for statement, next_statement in pairwise([*body, None]):
+        if isinstance(statement, ast.Assign | ast.AnnAssign):
+            target = statement.target if isinstance(statement, ast.AnnAssign) else statement.targets[0]
+            text = next_statement.value if isinstance(next_statement, ast.Expr) else None
             doc = text.value if isinstance(text, ast.Constant) and isinstance(text.value, str) else ""
-            yield Variable(ast.unparse(target), getattr(one, "annotation", None), one.value, doc, one)
+            yield Variable(
+                ast.unparse(target), getattr(statement, "annotation", None), statement.value, doc, statement
+            )
 
 
-def _attributes(init: Method) -> Iterator[Variable]:
-    given = {one.name: one.annotation for one in init.parameters}
-    for one in variables(init.node.body):
-        if not one.doc or not one.name.startswith("self.") or one.name.startswith("self._"):
+def _read_attributes(init: Method) -> Iterator[Variable]:
+    parameter_types = {one.name: one.annotation for one in init.parameters}
+    for variable in read_variables(init.node.body):
+        if not variable.doc or not variable.name.startswith("self.") or variable.name.startswith("self._"):
             continue
-        annotation = one.annotation
+        annotation = variable.annotation
         if isinstance(annotation, ast.Subscript) and ast.unparse(annotation.value) == "Final":
             annotation = annotation.slice
-        elif one.value is not None and (annotation is None or ast.unparse(annotation) == "Final"):
+        elif variable.value is not None and (annotation is None or ast.unparse(annotation) == "Final"):
             # Infer the type from the class that is called, or from the argument that is assigned.
-            value = one.value
-            annotation = value.func if isinstance(value, ast.Call) else given.get(ast.unparse(value))
-        yield one._replace(name=one.name.removeprefix("self."), annotation=annotation)
+            value = variable.value
+            annotation = (
+                value.func if isinstance(value, ast.Call) else parameter_types.get(ast.unparse(value))
+            )
+        yield variable._replace(name=variable.name.removeprefix("self."), annotation=annotation)
 
 
-def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> Method:
+def _read_method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> Method:
     return Method(
         node.name,
-        [*_parameters(node.args)],
+        [*_read_parameters(node.args)],
         returns=node.returns or ast.Constant(None),
         decorators=[
             text for text in map(ast.unparse, node.decorator_list) if not text.startswith("single_request(")
@@ -192,14 +200,14 @@ def _method(node: ast.FunctionDef | ast.AsyncFunctionDef) -> Method:
     )
 
 
-def _parameters(given: ast.arguments) -> Iterator[Parameter]:
-    positional = [*given.posonlyargs, *given.args]
-    missing: list[ast.expr | None] = [None] * (len(positional) - len(given.defaults))
-    for one, default in zip(positional, [*missing, *given.defaults], strict=True):
-        yield Parameter(one.arg, "positional", one.annotation, default)
-    if given.vararg is not None:
-        yield Parameter(given.vararg.arg, "*", given.vararg.annotation, None)
-    for one, default in zip(given.kwonlyargs, given.kw_defaults, strict=True):
-        yield Parameter(one.arg, "keyword", one.annotation, default)
-    if given.kwarg is not None:
-        yield Parameter(given.kwarg.arg, "**", given.kwarg.annotation, None)
+def _read_parameters(arguments: ast.arguments) -> Iterator[Parameter]:
+    positional = [*arguments.posonlyargs, *arguments.args]
+    no_defaults: list[ast.expr | None] = [None] * (len(positional) - len(arguments.defaults))
+    for argument, default in zip(positional, [*no_defaults, *arguments.defaults], strict=True):
+        yield Parameter(argument.arg, "positional", argument.annotation, default)
+    if arguments.vararg is not None:
+        yield Parameter(arguments.vararg.arg, "*", arguments.vararg.annotation, None)
+    for argument, default in zip(arguments.kwonlyargs, arguments.kw_defaults, strict=True):
+        yield Parameter(argument.arg, "keyword", argument.annotation, default)
+    if arguments.kwarg is not None:
+        yield Parameter(arguments.kwarg.arg, "**", arguments.kwarg.annotation, None)

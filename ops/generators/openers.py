@@ -14,7 +14,7 @@ from typing import Final
 import quorate
 from quorate.ops.generators.model import ROOT, Unsupported, constructor
 from quorate.ops.generators.source_text import import_line, method, source
-from quorate.primitives.registry import TYPES, PrimitiveType, handle
+from quorate.primitives.registry import TYPES, PrimitiveType, load_handle_class
 
 OPENERS_HEAD: Final = '''\
 """A client's method for each type. Do not edit: ``make generated`` writes it."""
@@ -39,65 +39,69 @@ class TypedOpeners:
     open: Callable[..., Handle]
 '''
 PACKAGE_HEAD: Final = '"""The public names, for type checkers. Do not edit: ``make generated`` writes it."""'
-IMPORTED: Final = ("Duration", "LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
+IMPORTED_NAMES: Final = ("Duration", "LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
 """The names that options may use besides built-ins, since the generated file imports them."""
 
 
 def files() -> dict[Path, str]:
     return {
-        ROOT / "router" / "client" / "openers_generated.py": openers(),
-        ROOT / "quorate" / "_names_generated.py": package(),
+        ROOT / "router" / "client" / "openers_generated.py": openers_module(),
+        ROOT / "quorate" / "_names_generated.py": names_module(),
     }
 
 
-def opener(found: PrimitiveType) -> str:
+def opener_source(type_info: PrimitiveType) -> str:
     """Returns the source of the client method that opens a handle of this type, such as ``client.map()``."""
-    given = constructor(handle(found.name)).parameters
-    name = [one for one in given if one.kind == "positional"][-1]
-    usual = "" if name.default is None else f" = {source(name.default)}"
-    parameters = ["self", f"name: str{usual}", "*", "namespace: str | None = None"]
-    arguments = [f'"{found.name}"', "name", "namespace=namespace"]
-    for one in given:
-        if one.kind == "keyword":
-            if one.annotation is None:
-                raise Unsupported(f"{found.handle}.__init__: {one.name} has no annotation")
-            for part in (one.annotation, one.default):
-                _check_names(found, part)
-            text = f"{one.name}: {source(one.annotation)}"
-            parameters.append(text if one.default is None else f"{text} = {source(one.default)}")
-            arguments.append(f"{one.name}={one.name}")
-    noun = found.name.replace("_", " ")
-    text = f'        """The {noun} ``name``; see :class:`~quorate.{found.handle}`."""\n'
-    variables = ", ".join(_variables(found))
-    returned = f"{found.handle}[{variables}]" if variables else found.handle
-    body = f'return cast("{returned}", self.open({", ".join(arguments)}))'
-    return method(found.name, parameters, returned, text, body)
+    parameters_of_init = constructor(load_handle_class(type_info.name)).parameters
+    name_parameter = [one for one in parameters_of_init if one.kind == "positional"][-1]
+    default = "" if name_parameter.default is None else f" = {source(name_parameter.default)}"
+    parameters = ["self", f"name: str{default}", "*", "namespace: str | None = None"]
+    arguments = [f'"{type_info.name}"', "name", "namespace=namespace"]
+    for parameter in parameters_of_init:
+        if parameter.kind == "keyword":
+            if parameter.annotation is None:
+                raise Unsupported(f"{type_info.handle}.__init__: {parameter.name} has no annotation")
+            for part in (parameter.annotation, parameter.default):
+                _check_names(type_info, part)
+            text = f"{parameter.name}: {source(parameter.annotation)}"
+            parameters.append(text if parameter.default is None else f"{text} = {source(parameter.default)}")
+            arguments.append(f"{parameter.name}={parameter.name}")
+    noun = type_info.name.replace("_", " ")
+    text = f'        """The {noun} ``name``; see :class:`~quorate.{type_info.handle}`."""\n'
+    variables = ", ".join(_type_variables(type_info))
+    return_type = f"{type_info.handle}[{variables}]" if variables else type_info.handle
+    body = f'return cast("{return_type}", self.open({", ".join(arguments)}))'
+    return method(type_info.name, parameters, return_type, text, body)
 
 
-def _variables(found: PrimitiveType) -> list[str]:
+def _type_variables(type_info: PrimitiveType) -> list[str]:
     """The names of the handle's type variables."""
-    return [one.__name__ for one in getattr(handle(found.name), "__parameters__", ())]
+    return [one.__name__ for one in getattr(load_handle_class(type_info.name), "__parameters__", ())]
 
 
-def _check_names(found: PrimitiveType, part: ast.expr | None) -> None:
-    allowed = (*IMPORTED, *_variables(found))
-    for node in ast.walk(part) if part is not None else ():
+def _check_names(type_info: PrimitiveType, expression: ast.expr | None) -> None:
+    allowed = (*IMPORTED_NAMES, *_type_variables(type_info))
+    for node in ast.walk(expression) if expression is not None else ():
         if isinstance(node, ast.Name) and node.id not in allowed and not hasattr(builtins, node.id):
-            names = ", ".join(IMPORTED)
-            raise Unsupported(f"{found.handle}.__init__ uses {node.id}; use only {names} and built-ins")
+            names = ", ".join(IMPORTED_NAMES)
+            raise Unsupported(f"{type_info.handle}.__init__ uses {node.id}; use only {names} and built-ins")
 
 
-def openers() -> str:
+def openers_module() -> str:
     """Returns the source of the module that has the opener methods of all registered types."""
     imports = sorted(
-        f"    {import_line(found.module, [found.handle, *(set(_variables(found)) - {'V'})])}\n"
-        for found in TYPES
+        f"    {import_line(type_info.module, [type_info.handle, *(set(_type_variables(type_info)) - {'V'})])}\n"
+        for type_info in TYPES
     )
-    return OPENERS_HEAD.format(imports="".join(imports)) + "".join(opener(found) for found in TYPES)
+    return OPENERS_HEAD.format(imports="".join(imports)) + "".join(
+        opener_source(type_info) for type_info in TYPES
+    )
 
 
-def package() -> str:
+def names_module() -> str:
     """Returns the source of the module that imports all public names, in ruff's order: constants first."""
-    where = quorate._WHERE
-    names = sorted(where, key=lambda name: (where[name], not name.isupper(), name))
-    return f"{PACKAGE_HEAD}\n\n" + "".join(f"from {where[name]} import {name} as {name}\n" for name in names)
+    module_by_name = quorate._WHERE
+    names = sorted(module_by_name, key=lambda name: (module_by_name[name], not name.isupper(), name))
+    return f"{PACKAGE_HEAD}\n\n" + "".join(
+        f"from {module_by_name[name]} import {name} as {name}\n" for name in names
+    )

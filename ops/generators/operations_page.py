@@ -67,7 +67,7 @@ arguments. Session ids are byte strings in arguments, and hexadecimal text in va
 
 The values in italics are maps with these keys:
 """
-VALUES: Final = (
+ADMIN_VALUE_TYPES: Final = (
     (
         "group report",
         answers.GroupReport,
@@ -100,76 +100,76 @@ VALUES: Final = (
 POWERS: Final = {str(2**63 - 1): "2⁶³ - 1", str(2**63): "2⁶³", str(2**42): "2⁴²", str(2**32): "2³²"}
 
 
-def forms(operation: Operation) -> str:
+def format_arguments(operation: Operation) -> str:
     """Formats the argument lists that an operation accepts."""
     names = [argument.name for argument in operation.arguments]
     if not operation.each:
         return " or ".join(f"`[{', '.join(names[:count])}]`" for count in operation.counts)
-    each = ", ".join(argument.name for argument in operation.each)
-    names.append(f"({each})…" if len(operation.each) > 1 else f"{each}…")
+    repeated_names = ", ".join(argument.name for argument in operation.each)
+    names.append(f"({repeated_names})…" if len(operation.each) > 1 else f"{repeated_names}…")
     return f"`[{', '.join(names)}]`, {operation.least} to {operation.most:,} times"
 
 
-def levels(operation: Operation, of_type: int) -> str:
+def format_levels(operation: Operation, type_level: int) -> str:
     """Formats the feature level that an operation needs, and any higher level that its newer arguments or
     flags need."""
-    level = max(operation.level, of_type)
+    level = max(operation.level, type_level)
     if operation.later_level <= level:
         return str(level)
-    later = []
+    newer_parts = []
     for count, argument in enumerate(operation.arguments, 1):
         if operation.level_of([0] * count) > level:
-            later.append(f"`{argument.name}`")
+            newer_parts.append(f"`{argument.name}`")
         elif isinstance(argument, Flags):
-            later += [f"flag {flag}" for flag in argument.flags if flag & argument.later]
-    if not later or operation.level_of([]) > level:
+            newer_parts += [f"flag {flag}" for flag in argument.flags if flag & argument.later]
+    if not newer_parts or operation.level_of([]) > level:
         return str(operation.later_level)
-    return f"{level}; {operation.later_level} with {' or '.join(later)}"
+    return f"{level}; {operation.later_level} with {' or '.join(newer_parts)}"
 
 
-def permitted(argument: Argument) -> str:
+def format_range(argument: Argument) -> str:
     """Describes the values that an argument may have, with large numbers written as powers of two."""
     return re.sub(r"\d+", lambda number: POWERS.get(number[0], number[0]), argument.expected)
 
 
-def row(*cells: str) -> str:
+def table_row(*cells: str) -> str:
     return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
 
 
-def section(described: Operations) -> Iterator[str]:
+def type_section(type_operations: Operations) -> Iterator[str]:
     """Yields the lines about one type: its notes, its operations, and the ranges of their arguments."""
-    if described.partitioned:
+    if type_operations.partitioned:
         yield "This type may be partitioned.\n"
-    if described.doc:
-        yield inspect.cleandoc(described.doc) + "\n"
+    if type_operations.doc:
+        yield inspect.cleandoc(type_operations.doc) + "\n"
     yield "| operation | arguments | meaning and body | answer | level |\n|---|---|---|---|---|"
-    users: dict[tuple[str, str], list[str]] = {}
-    for kind, operations in (("command", described.commands), ("query", described.queries)):
+    operations_by_range: dict[tuple[str, str], list[str]] = {}
+    for kind, operations in (("command", type_operations.commands), ("query", type_operations.queries)):
         for op, operation in sorted(operations.items()):
             title = f"{kind} {op} {operation.name}{' (deferred)' if operation.deferred else ''}"
-            level = levels(operation, described.level)
-            yield row(title, forms(operation), operation.doc, operation.answer, level)
-            ranges = [(f"`{one.name}`", permitted(one)) for one in (*operation.arguments, *operation.each)]
+            level = format_levels(operation, type_operations.level)
+            yield table_row(title, format_arguments(operation), operation.doc, operation.answer, level)
+            ranges = [(f"`{one.name}`", format_range(one)) for one in (*operation.arguments, *operation.each)]
             if operation.body_bytes_max != VALUE_BYTES_MAX:
                 ranges.append(("the body", f"up to {operation.body_bytes_max:,} bytes"))
-            for found in ranges:
-                users.setdefault(found, []).append(operation.name)
-    if users:
+            for argument_range in ranges:
+                operations_by_range.setdefault(argument_range, []).append(operation.name)
+    if operations_by_range:
         yield "\n| argument | permitted | in |\n|---|---|---|"
-        for found, names in sorted(users.items()):
-            yield row(*found, ", ".join(dict.fromkeys(names)))
+        for argument_range, names in sorted(operations_by_range.items()):
+            yield table_row(*argument_range, ", ".join(dict.fromkeys(names)))
 
 
 def admin_values() -> Iterator[str]:
-    """Yields a list item for each entry of ``VALUES``, with the keys of its type."""
-    for name, kind, notes in VALUES:
+    """Yields a list item for each entry of ``ADMIN_VALUE_TYPES``, with the keys of its type."""
+    for name, kind, notes in ADMIN_VALUE_TYPES:
         keys = ", ".join(f"`{key}`" for key in kind.__annotations__)
         yield textwrap.fill(f"- *{name}*: {keys}. {notes}", 120, subsequent_indent="  ")
 
 
 def files() -> dict[Path, str]:
     lines = [HEAD]
-    for number, described in sorted(OPERATIONS.items()):
-        lines += [f"## {number} {NAMES[number]}\n", *section(described), ""]
+    for number, type_operations in sorted(OPERATIONS.items()):
+        lines += [f"## {number} {NAMES[number]}\n", *type_section(type_operations), ""]
     lines += [ADMIN, *admin_values(), ""]
     return {REFERENCE / "operations.generated.md": "\n".join(lines)}

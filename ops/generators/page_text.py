@@ -45,16 +45,16 @@ def markdown(docstring: str) -> str:
 
 def flags_as_code(text: str) -> str:
     """Puts backticks around the flags in a help text."""
-    return _FLAG.sub(lambda found: found[1] or f"`{found[2]}`", text)
+    return _FLAG.sub(lambda match: match[1] or f"`{match[2]}`", text)
 
 
-def paragraph(text: str, first: str = "") -> str:
-    """Wraps a text into a paragraph that starts with ``first``. Later lines are indented to match."""
+def paragraph(text: str, prefix: str = "") -> str:
+    """Wraps a text into a paragraph that starts with ``prefix``. Later lines are indented to match."""
     return textwrap.fill(
         " ".join(text.split()),
         WIDTH,
-        initial_indent=first,
-        subsequent_indent=" " * len(first),
+        initial_indent=prefix,
+        subsequent_indent=" " * len(prefix),
         break_long_words=False,
         break_on_hyphens=False,
     )
@@ -70,14 +70,18 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
-def in_sections(things: Mapping[str, T], starts: Mapping[str, str]) -> dict[str, list[T]]:
-    """Splits named items into sections, keeping their order. ``starts`` maps the name of each section's first
-    item to the section's title, so a new item joins the section in which it is declared."""
-    if [name for name in things if name in starts] != [*starts] or next(iter(things)) not in starts:
-        raise Unsupported(f"the sections should start at {', '.join(starts)}, in this order")
+def split_into_sections(
+    items: Mapping[str, T], titles_by_first_name: Mapping[str, str]
+) -> dict[str, list[T]]:
+    """Splits named items into sections, keeping their order. ``titles_by_first_name`` maps the name of each
+    section's first item to the section's title, so a new item joins the section in which it is declared."""
+    if [name for name in items if name in titles_by_first_name] != [*titles_by_first_name] or next(
+        iter(items)
+    ) not in titles_by_first_name:
+        raise Unsupported(f"the sections should start at {', '.join(titles_by_first_name)}, in this order")
     sections: dict[str, list[T]] = {}
     title = ""
-    for name, thing in things.items():
-        title = starts.get(name, title)
-        sections.setdefault(title, []).append(thing)
+    for name, item in items.items():
+        title = titles_by_first_name.get(name, title)
+        sections.setdefault(title, []).append(item)
     return sections

@@ -13,9 +13,17 @@ from quorate.ops.cli.program import Argument, Command
 from quorate.ops.commands.cluster.start import serve
 from quorate.ops.commands.tools import completion
 from quorate.ops.generators.model import REFERENCE, ROOT, Unsupported
-from quorate.ops.generators.page_text import bullets, flags_as_code, in_sections, page, paragraph, slug, table
+from quorate.ops.generators.page_text import (
+    bullets,
+    flags_as_code,
+    page,
+    paragraph,
+    slug,
+    split_into_sections,
+    table,
+)
 from quorate.ops.nodes import database
-from quorate.ops.nodes.options import DECLARED, flag_of
+from quorate.ops.nodes.options import DECLARED_OPTIONS, flag_of
 from quorate.ops.proxy import running as proxy
 from quorate.primitives.runtime import checks
 from quorate.router import addresses, tokens
@@ -50,47 +58,52 @@ GUIDES: Final = {
     "etcd API": "See the [guide to the etcd API](docs/use/etcd.md). Use the same limits on all nodes.",
     "PostgreSQL": "See the [guide to running on PostgreSQL](docs/run/postgres.md).",
 }
-ONLY: Final = {None: "", "raft": "Cannot be used with `--database`", "database": "Needs `--database`"}
-_DEFAULT: Final = re.compile(r"(.*?)(?: (Default: .*|Required.*)\.)?")
+BACKEND_NOTES: Final = {
+    None: "",
+    "raft": "Cannot be used with `--database`",
+    "database": "Needs `--database`",
+}
+_HELP_AND_DEFAULT: Final = re.compile(r"(.*?)(?: (Default: .*|Required.*)\.)?")
 
 
 def files() -> dict[Path, str]:
     command = Command(serve, "serve")
     helps = helps_of(command)
     options = {one.field: one for one in command.options.values()}
-    sections = in_sections({name: options[name] for name in (*DECLARED, *options)}, SECTIONS)
+    sections = split_into_sections({name: options[name] for name in (*DECLARED_OPTIONS, *options)}, SECTIONS)
     contents = (
-        f"[{title}](#{slug(title)}): {', '.join(map(link, found))}" for title, found in sections.items()
+        f"[{title}](#{slug(title)}): {', '.join(map(link_to_setting, arguments))}"
+        for title, arguments in sections.items()
     )
     parts = [HEAD, bullets(contents)]
-    for title, found in sections.items():
+    for title, section_options in sections.items():
         parts += [f"## {title}", paragraph(GUIDES.get(title, ""))]
-        parts += [part for one in found for part in entry(one, helps.get(one.field, ""))]
-    return {REFERENCE / "settings.generated.md": page("ops/nodes/options.py", *parts, *variables())}
+        parts += [part for one in section_options for part in setting_entry(one, helps.get(one.field, ""))]
+    return {REFERENCE / "settings.generated.md": page("ops/nodes/options.py", *parts, *environment_section())}
 
 
-def link(option: Argument) -> str:
+def link_to_setting(option: Argument) -> str:
     return f"[`{flag_of(option.field)}`](#{flag_of(option.field)})"
 
 
-def entry(option: Argument, help: str) -> Iterator[str]:
+def setting_entry(option: Argument, help: str) -> Iterator[str]:
     """Yields the paragraphs about one setting. The last sentence of its help may state the default."""
-    found = _DEFAULT.fullmatch(flags_as_code(help))
-    assert found is not None
-    key, declared = flag_of(option.field), DECLARED.get(option.field)
+    match = _HELP_AND_DEFAULT.fullmatch(flags_as_code(help))
+    assert match is not None
+    key, declared = flag_of(option.field), DECLARED_OPTIONS.get(option.field)
     flag = f"`--{key}`" if option.flag else f"`--{key} {option.metavar}`"
     yield f"### {key}"
-    yield paragraph(found[1])
+    yield paragraph(match[1])
     yield bullets(
         [
             f"Flag: {flag}" + (". In a file, give several values as a list" if option.repeats else ""),
-            found[2] or f"Default: {'off' if option.flag else 'none'}",
-            "" if declared is None else ONLY[declared.only],
+            match[2] or f"Default: {'off' if option.flag else 'none'}",
+            "" if declared is None else BACKEND_NOTES[declared.only],
         ]
     )
 
 
-def read_in(path: str, variable: str) -> str:
+def check_variable_in(path: str, variable: str) -> str:
     """Returns ``variable`` after checking that the file at ``path`` mentions it; otherwise raises
     Unsupported. Use it for environment variables that have no Python constant."""
     if f'"{variable}"' not in (ROOT / path).read_text(encoding="utf-8"):
@@ -98,38 +111,44 @@ def read_in(path: str, variable: str) -> str:
     return variable
 
 
-def variables() -> Iterator[str]:
+def environment_section() -> Iterator[str]:
     """Yields the paragraphs of the section about environment variables."""
     readers = {
         "Read by nodes": {
-            database.VARIABLE: "The default of [`database`](#database)",
+            database.DATABASE_VARIABLE: "The default of [`database`](#database)",
             SALT_VARIABLE: "For repeatable tests: a new cluster's salt for hashing keys, in hexadecimal",
         },
         "Read by clients and commands": {
-            addresses.VARIABLE: "The cluster's URL, as in `quorate://n1:7400,n2:7400/shop`",
+            addresses.URL_ENV_VAR: "The cluster's URL, as in `quorate://n1:7400,n2:7400/shop`",
             TLS["ca"]: "The file with the certificate of the cluster's CA",
             TLS["cert"]: "The file with the client's certificate",
             TLS["key"]: "The file with that certificate's key",
             tokens.TOKEN: "The user's token",
             tokens.TOKEN_FILE: "The file with the user's token",
             tokens.PLAINTEXT: "`1` permits sending a token to another host without TLS",
-            checks.SWITCH: "`off` turns off the Python client's [refinements](compatibility.md#refinements)",
+            checks.REFINEMENTS_VARIABLE: "`off` turns off the Python client's [refinements](compatibility.md#refinements)",
         },
         "Read by commands only": {
-            contexts.VARIABLE: f"The name of the context to use, unless `{addresses.VARIABLE}` is set",
+            contexts.VARIABLE: f"The name of the context to use, unless `{addresses.URL_ENV_VAR}` is set",
             tracing.VARIABLE: "The share of calls to trace, from `0` to `1`",
-            read_in("ops/cli/exits.py", "QUORATE_DEBUG"): "If set, an error also prints its traceback",
-            completion.LIMIT: "How long shell completion waits for the cluster, as in `3s`",
+            check_variable_in(
+                "ops/cli/exits.py", "QUORATE_DEBUG"
+            ): "If set, an error also prints its traceback",
+            completion.TIMEOUT_VARIABLE: "How long shell completion waits for the cluster, as in `3s`",
         },
         "Read by Go and Java clients": {
-            read_in("router/languages/go/child.go", "QUORATE_PROGRAM"): "The path of the `quorate` command",
-            read_in("router/languages/go/route.go", "QUORATE_PROXY"): "The address of a running proxy to use",
-            proxy.VARIABLE: "That proxy's secret. `quorate proxy` reads it, too",
-            proxy.FILE_VARIABLE: "The file with that secret. `quorate proxy` reads it, too",
+            check_variable_in(
+                "router/languages/go/child.go", "QUORATE_PROGRAM"
+            ): "The path of the `quorate` command",
+            check_variable_in(
+                "router/languages/go/route.go", "QUORATE_PROXY"
+            ): "The address of a running proxy to use",
+            proxy.SECRET_VARIABLE: "That proxy's secret. `quorate proxy` reads it, too",
+            proxy.SECRET_FILE_VARIABLE: "The file with that secret. `quorate proxy` reads it, too",
         },
     }
     yield "## Environment variables"
     yield "An argument, flag or key overrides its variable. A node's other settings have no variables."
-    for title, found in readers.items():
+    for title, meanings in readers.items():
         yield f"### {title}"
-        yield table(("Variable", "Meaning"), ((f"`{name}`", meaning) for name, meaning in found.items()))
+        yield table(("Variable", "Meaning"), ((f"`{name}`", meaning) for name, meaning in meanings.items()))

@@ -25,41 +25,41 @@ def import_line(module: str, names: list[str]) -> str:
 
 def method(name: str, parameters: list[str], returned: str, text: str, body: str) -> str:
     """Formats a method whose docstring is ``text`` and whose body is one statement."""
-    head = _head(name, parameters, f"{returned}:")
+    head = _format_def(name, parameters, f"{returned}:")
     line = f"        {body}"
     if len(line) > WIDTH:
         start, _, rest = line.partition("(")
-        line = f"{start}(\n{filled(_split(rest[:-1]), 12)}\n        )"
+        line = f"{start}(\n{fill_lines(_split_arguments(rest[:-1]), 12)}\n        )"
     return f"\n{head}\n{text}{line}\n"
 
 
-def overload(name: str, parameters: list[str], returned: str) -> str:
+def overload(name: str, parameters: list[str], return_type: str) -> str:
     """Formats one ``@overload`` signature of a method."""
-    return f"\n    @overload\n{_head(name, parameters, f'{returned}: ...')}"
+    return f"\n    @overload\n{_format_def(name, parameters, f'{return_type}: ...')}"
 
 
-def _head(name: str, parameters: list[str], end: str) -> str:
+def _format_def(name: str, parameters: list[str], end: str) -> str:
     head = f"    def {name}({', '.join(parameters)}) -> {end}"
-    return head if len(head) <= WIDTH else f"    def {name}(\n{filled(parameters, 8)}\n    ) -> {end}"
+    return head if len(head) <= WIDTH else f"    def {name}(\n{fill_lines(parameters, 8)}\n    ) -> {end}"
 
 
-def _split(arguments: str) -> list[str]:
+def _split_arguments(arguments: str) -> list[str]:
     tree = ast.parse(f"f({arguments})", mode="eval").body
     assert isinstance(tree, ast.Call)
-    named = [f"{one.arg}=" if one.arg else "**" for one in tree.keywords]
+    keyword_prefixes = [f"{one.arg}=" if one.arg else "**" for one in tree.keywords]
     return [
         *map(source, tree.args),
-        *(name + source(one.value) for name, one in zip(named, tree.keywords, strict=True)),
+        *(name + source(one.value) for name, one in zip(keyword_prefixes, tree.keywords, strict=True)),
     ]
 
 
-def filled(parts: list[str], indent: int) -> str:
+def fill_lines(parts: list[str], indent: int) -> str:
     """Packs parameters or arguments into as few lines as fit. A part that is too long for any line must be a
     call, whose own arguments are then wrapped."""
-    for at, part in enumerate(parts):
+    for index, part in enumerate(parts):
         if indent + len(part) + 1 > WIDTH:
             start, _, rest = part.partition("(")
-            parts[at] = f"{start}(\n{filled(_split(rest[:-1]), indent + 4)}\n{' ' * indent})"
+            parts[index] = f"{start}(\n{fill_lines(_split_arguments(rest[:-1]), indent + 4)}\n{' ' * indent})"
     lines = [" " * indent + parts[0]]
     for part in parts[1:]:
         if "\n" in part or len(lines[-1]) + len(part) + 3 > WIDTH:

@@ -11,21 +11,21 @@ from typing import Final
 
 import msgspec
 
-from quorate.ops.generators.grpc_rules import NOTES, OF_MOVES
+from quorate.ops.generators.grpc_rules import INFORMATIONAL_FIELDS, SESSION_MOVE_FIELDS
 from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import (
-    FILE,
     PACKAGE,
     SCALARS,
+    SCHEMA_FILE,
     Field,
     Message,
     Schema,
     Service,
-    camel,
-    streams,
+    get_streaming_flags,
+    to_pascal_case,
 )
 
-PROTO: Final = FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
+PROTO: Final = SCHEMA_FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
 HEAD: Final = f"""\
 // Quorate's primitives over gRPC. docs/use/languages.md describes sessions, values and errors.
 // Do not edit: `make generated` writes this file from the Python handles.
@@ -35,7 +35,7 @@ package {PACKAGE};
 
 option java_multiple_files = true;
 """
-_KINDS: Final = {
+_METHOD_KIND_DOCS: Final = {
     "taking": (
         "Send one request, and read one response. To give up, send a second, empty request: the response then"
         " comes after all, or the call ends as CANCELLED. A gRPC deadline may lose what the call took."
@@ -47,20 +47,24 @@ _KINDS: Final = {
     "watching": "The first response has no event: the watch has begun. Later ones may have only a position.",
 }
 _UNITS: Final = {"key": "CBOR: a text, bytes or an integer.", "value": "CBOR.", "seconds": "In seconds."}
-_DOCS: Final = ("doc", "error_docs")
+_DOC_KEYS: Final = ("doc", "error_docs")
 _LABELS: Final = {"one": "", "optional": "optional ", "list": "repeated ", "dict": "repeated "}
 
 
-def number(schema: Schema, committed: Schema) -> None:
+def number_fields(schema: Schema, committed: Schema) -> None:
     """Gives each field its committed number, or the next free one. Raises Unsupported for a change that
     would break clients."""
-    if lost := sorted(set(_promises(committed)) - set(_promises(schema))):
+    if lost := sorted(set(_client_contracts(committed)) - set(_client_contracts(schema))):
         raise Unsupported(
-            f"clients rely on {'; '.join(lost[:5])}. Keep that, or if it is new: git restore {FILE}"
+            f"clients rely on {'; '.join(lost[:5])}. Keep that, or if it is new: git restore {SCHEMA_FILE}"
         )
     for name, message in schema.messages.items():
-        before = committed.messages.get(name)
-        numbers = {} if before is None else {field.name: field.number for field in before.fields}
+        committed_message = committed.messages.get(name)
+        numbers = (
+            {}
+            if committed_message is None
+            else {field.name: field.number for field in committed_message.fields}
+        )
         for field in message.fields:
             field.number = numbers.setdefault(field.name, max(numbers.values(), default=0) + 1)
 
@@ -79,18 +83,18 @@ def mark_new_fields(schema: Schema, committed: Schema) -> None:
         for field in schema.messages[name].fields:
             if field.name in versions:
                 field.since = versions[field.name]
-            elif name == "SessionServiceOpenRequest" and field.name in OF_MOVES:
+            elif name == "SessionServiceOpenRequest" and field.name in SESSION_MOVE_FIELDS:
                 continue
             elif name not in checked or field.label != "optional":
                 raise Unsupported(
                     f"an older service would silently ignore {name}.{field.name}. Add a method instead, or "
-                    f"make Go and Java check `api_version` there. If {name} is new: git restore {FILE}"
+                    f"make Go and Java check `api_version` there. If {name} is new: git restore {SCHEMA_FILE}"
                 )
-            elif field.name not in NOTES:
+            elif field.name not in INFORMATIONAL_FIELDS:
                 field.since = next_version
 
 
-def _promises(schema: Schema) -> Iterator[str]:
+def _client_contracts(schema: Schema) -> Iterator[str]:
     yield from (f"the error {kind}" for kind in schema.errors)
     for service in schema.services:
         yield from (f"{service.path(method)} ({method.kind})" for method in service.methods)
@@ -99,14 +103,23 @@ def _promises(schema: Schema) -> Iterator[str]:
 
 
 def files(schema: Schema) -> dict[Path, str]:
-    parts = [HEAD, _errors(schema), *map(_service, schema.services), *map(_message, schema.messages.values())]
-    bare = json.loads(
-        msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k not in _DOCS}
+    parts = [
+        HEAD,
+        _errors(schema),
+        *map(_format_service, schema.services),
+        *map(_format_message, schema.messages.values()),
+    ]
+    without_docs = json.loads(
+        msgspec.json.encode(schema),
+        object_hook=lambda mapping: {k: v for k, v in mapping.items() if k not in _DOC_KEYS},
     )
-    return {PROTO: "\n".join(parts), FILE: json.dumps(bare).replace('}, {"name', '},\n{"name') + "\n"}
+    return {
+        PROTO: "\n".join(parts),
+        SCHEMA_FILE: json.dumps(without_docs).replace('}, {"name', '},\n{"name') + "\n",
+    }
 
 
-def commented(text: str, prefix: str, width: int = 110) -> str:
+def format_comment(text: str, prefix: str, width: int = 110) -> str:
     """Wraps ``text`` into comment lines that begin with ``prefix``, with an empty comment line between
     paragraphs."""
     paragraphs = (
@@ -133,11 +146,11 @@ class Dependencies:
 
     def of(self, *names: str) -> set[str]:
         """Returns the named types, and all types that they use directly or indirectly."""
-        found, added = set(names), set(names)
+        reachable, added = set(names), set(names)
         while added:
-            added = {part for name in added for part in self._parts.get(name, ())} - found
-            found |= added
-        return found
+            added = {part for name in added for part in self._parts.get(name, ())} - reachable
+            reachable |= added
+        return reachable
 
 
 def _errors(schema: Schema) -> str:
@@ -145,18 +158,23 @@ def _errors(schema: Schema) -> str:
         f"{kind}{f' (a kind of {parent})' if parent else ''}: {schema.error_docs[kind]}"
         for kind, parent in sorted(schema.errors.items())
     )
-    return commented("\n\n".join(("The kinds of the message Error:", *kinds)), "// ")
+    return format_comment("\n\n".join(("The kinds of the message Error:", *kinds)), "// ")
 
 
-def _service(service: Service) -> str:
+def _format_service(service: Service) -> str:
     methods = []
     for method in service.methods:
-        takes, returns = ("stream " * is_stream for is_stream in streams(method.kind))
+        takes, returns = ("stream " * is_stream for is_stream in get_streaming_flags(method.kind))
         methods.append(
-            commented(f"{method.doc}\n\n{_KINDS.get(method.kind, '')}", "  // ")
-            + f"  rpc {camel(method.name)}({takes}{method.request}) returns ({returns}{method.response});\n"
+            format_comment(f"{method.doc}\n\n{_METHOD_KIND_DOCS.get(method.kind, '')}", "  // ")
+            + f"  rpc {to_pascal_case(method.name)}({takes}{method.request}) returns ({returns}{method.response});\n"
         )
-    return commented(service.doc, "// ") + f"service {service.name}Service {{\n" + "\n".join(methods) + "}\n"
+    return (
+        format_comment(service.doc, "// ")
+        + f"service {service.name}Service {{\n"
+        + "\n".join(methods)
+        + "}\n"
+    )
 
 
 def _field_comment(field: Field) -> str:
@@ -164,14 +182,14 @@ def _field_comment(field: Field) -> str:
     return " ".join(filter(None, (field.doc, _UNITS.get(field.type), needs)))
 
 
-def _message(message: Message) -> str:
+def _format_message(message: Message) -> str:
     is_union = message.role == "union"
     body = "".join(
-        commented(_field_comment(field), "  // ")
+        format_comment(_field_comment(field), "  // ")
         + f"  {'' if is_union else _LABELS[field.label]}{SCALARS.get(field.type, field.type)} {field.name}"
         + f" = {field.number};\n"
         for field in message.fields
     )
     if is_union:
         body = f"  oneof kind {{\n{textwrap.indent(body, '  ')}  }}\n"
-    return commented(message.doc, "// ") + f"message {message.name} {{\n{body}}}\n"
+    return format_comment(message.doc, "// ") + f"message {message.name} {{\n{body}}}\n"

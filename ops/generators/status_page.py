@@ -14,8 +14,8 @@ from inspect import cleandoc
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorate.ops.generators.help_markdown import wrapped
-from quorate.ops.generators.model import REFERENCE, Module, Unsupported, read_module, variables
+from quorate.ops.generators.help_markdown import wrap_markdown
+from quorate.ops.generators.model import REFERENCE, Module, Unsupported, read_module, read_variables
 from quorate.ops.generators.page_text import from_reference
 
 HEAD: Final = """# Status fields
@@ -38,7 +38,7 @@ PARTS: Final = {
     "Comparison of replicas": ("quorate.router.wire.status", "Hashes"),
 }
 """Maps each heading to the module and name of the type that declares its top-level keys."""
-_PLAIN: Final = {
+_JSON_TYPES: Final = {
     "bool": "boolean",
     "int": "integer",
     "NodeId": "integer",
@@ -72,36 +72,40 @@ def files() -> dict[Path, str]:
     parts = [HEAD]
     for title, (module, name) in PARTS.items():
         record = read_record(read_module(module), name)
-        parts += [f"## {title}", *section(record.doc, [*record.own, *record.inherited], "")]
+        parts += [f"## {title}", *object_section(record.doc, [*record.own, *record.inherited], "")]
     return {REFERENCE / "status.generated.md": "\n\n".join(parts) + "\n"}
 
 
-def read_record(user: Module, used_name: str) -> Record:
-    """Reads the ``TypedDict`` that the module ``user`` refers to as ``used_name``."""
-    home, name = user.origin(used_name)
-    module = read_module(home)
+def read_record(using_module: Module, used_name: str) -> Record:
+    """Reads the ``TypedDict`` that the module ``using_module`` refers to as ``used_name``."""
+    defining_module, name = using_module.origin(used_name)
+    module = read_module(defining_module)
     for node in module.body:
         if isinstance(node, ast.ClassDef) and node.name == name:
             bases = [
                 read_record(module, base) for base in map(ast.unparse, node.bases) if base != "TypedDict"
             ]
-            own = [
-                Field(one.name, one.annotation, module, one.doc, is_total(node.keywords))
-                for one in variables(node.body)
-                if one.annotation is not None
+            own_fields = [
+                Field(
+                    declaration.name, declaration.annotation, module, declaration.doc, is_total(node.keywords)
+                )
+                for declaration in read_variables(node.body)
+                if declaration.annotation is not None
             ]
             inherited = [field for base in bases for field in (*base.own, *base.inherited)]
-            return Record(ast.get_docstring(node) or "", inherited, own)
-    for one in variables(module.body):
-        match one.value:
-            case ast.Call(args=[_, ast.Dict(keys=keys, values=values)], keywords=named) if one.name == name:
-                docs = dict(_KEY_ITEM.findall(one.doc))
+            return Record(ast.get_docstring(node) or "", inherited, own_fields)
+    for variable in read_variables(module.body):
+        match variable.value:
+            case ast.Call(args=[_, ast.Dict(keys=keys, values=values)], keywords=call_keywords) if (
+                variable.name == name
+            ):
+                docs = dict(_KEY_ITEM.findall(variable.doc))
                 names = [str(key.value) for key in keys if isinstance(key, ast.Constant)]
-                own = [
-                    Field(key, value, module, docs.get(key, ""), is_total(named))
+                own_fields = [
+                    Field(key, value, module, docs.get(key, ""), is_total(call_keywords))
                     for key, value in zip(names, values, strict=True)
                 ]
-                return Record(cleandoc(_KEY_ITEM.sub("", one.doc)), [], own)
+                return Record(cleandoc(_KEY_ITEM.sub("", variable.doc)), [], own_fields)
     raise Unsupported(f"the status has a value of type {name}, which is neither plain nor a TypedDict")
 
 
@@ -109,38 +113,38 @@ def is_total(keywords: list[ast.keyword]) -> bool:
     return all(ast.unparse(one) != "total=False" for one in keywords)
 
 
-def section(doc: str, fields: list[Field], prefix: str) -> Iterator[str]:
+def object_section(doc: str, fields: list[Field], prefix: str) -> Iterator[str]:
     """Yields the description and table of a JSON object, followed by the tables of its nested objects.
     ``prefix`` is the object's path."""
     for paragraph in doc.strip().split("\n\n"):
         if paragraph.startswith("- "):
-            yield "\n".join(wrapped(markdown(item), "  ") for item in re.split(r"\n(?=- )", paragraph))
+            yield "\n".join(wrap_markdown(markdown(item), "  ") for item in re.split(r"\n(?=- )", paragraph))
         else:
-            yield wrapped(markdown(paragraph))
+            yield wrap_markdown(markdown(paragraph))
     rows, nested = ["| Field | Type | Meaning |", "|---|---|---|"], []
     for field in fields:
-        path, shown = prefix + field.name, f"`{field.name}`"
+        path, name_cell = prefix + field.name, f"`{field.name}`"
         if not field.doc:
             raise Unsupported(f"the key {path} of the status has no docstring")
-        if name := record_in(field.annotation):
+        if name := nested_record_name(field.annotation):
             nested.append((path, read_record(field.module, name)))
-            shown = f"[{shown}](#{path.replace('.', '')})"
+            name_cell = f"[{name_cell}](#{path.replace('.', '')})"
         kind = json_type(field.annotation) + ("" if field.is_total else ", optional")
-        rows.append(f"| {shown} | {kind} | {markdown(field.doc)} |")
+        rows.append(f"| {name_cell} | {kind} | {markdown(field.doc)} |")
     yield "\n".join(rows)
     for path, record in nested:
         yield f"### {path}"
-        yield from section(record.doc, [*record.inherited, *record.own], f"{path}.")
+        yield from object_section(record.doc, [*record.inherited, *record.own], f"{path}.")
 
 
 def markdown(text: str) -> str:
     return from_reference(" ".join(text.split()).replace("``", "`"))
 
 
-def record_in(annotation: ast.expr) -> str | None:
+def nested_record_name(annotation: ast.expr) -> str | None:
     """Returns the name of the ``TypedDict`` in an annotation, or None if there is none."""
     names = (node.id for node in ast.walk(annotation) if isinstance(node, ast.Name))
-    return next((name for name in names if name not in (*_PLAIN, "NotRequired", "list", "dict")), None)
+    return next((name for name in names if name not in (*_JSON_TYPES, "NotRequired", "list", "dict")), None)
 
 
 def json_type(annotation: ast.expr) -> str:
@@ -155,4 +159,4 @@ def json_type(annotation: ast.expr) -> str:
         case ast.Constant(value=None):
             return "null"
         case _:
-            return _PLAIN.get(ast.unparse(annotation), "object")
+            return _JSON_TYPES.get(ast.unparse(annotation), "object")

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.ops.generators.model import REFERENCE
 from quorate.ops.generators.page_text import bullets, page, slug
-from quorate.primitives.registry import TYPES, PrimitiveType, handle
+from quorate.primitives.registry import TYPES, PrimitiveType, load_handle_class
 
 HEAD: Final = """\
 # Types of primitives
@@ -19,12 +19,12 @@ This page lists every type of primitive, to help you choose one. A program opens
 
 def files() -> dict[Path, str]:
     source = "primitives/registry.py and the handles' docstrings"
-    return {REFERENCE / "types.generated.md": page(source, HEAD, bullets(map(entry, sorted(TYPES))))}
+    return {REFERENCE / "types.generated.md": page(source, HEAD, bullets(map(format_type, sorted(TYPES))))}
 
 
-def entry(found: PrimitiveType) -> str:
-    opening = (handle(found.name).__doc__ or found.summary).partition("\n\n")[0]
-    about = re.sub(r":\w+:`|``", "`", f"{opening} {found.features}")
+def format_type(found: PrimitiveType) -> str:
+    first_paragraph = (load_handle_class(found.name).__doc__ or found.summary).partition("\n\n")[0]
+    description = re.sub(r":\w+:`|``", "`", f"{first_paragraph} {found.features}")
     api = f"[{found.handle}](api.generated.md#{slug(found.handle)})"
     commands = f"[commands](commands.generated.md#{found.commands})"
-    return f"**{api}** (`client.{found.name}`, {commands}): {about}"
+    return f"**{api}** (`client.{found.name}`, {commands}): {description}"

@@ -30,10 +30,10 @@ def files() -> dict[Path, str]:
     if not re.fullmatch(r"\d+\.\d+\.\d+", VERSION):
         raise Unsupported(f"the version is {VERSION!r}; write three numbers, such as 1.2.0")
     constant = f'// Version is the release of Quorate that has this client.\nconst Version = "{VERSION}"\n'
-    found = {go.FOLDER / "version_generated.go": f"{go.HEAD}\n{constant}"}
+    outputs = {go.FOLDER / "version_generated.go": f"{go.HEAD}\n{constant}"}
     for name, pattern in PLACES.items():
         text, count = re.subn(pattern, rf"\g<1>{VERSION}", (ROOT / name).read_text(encoding="utf-8"))
         if not count:
             raise Unsupported(f"{name} names no version; correct PLACES in ops/generators/version.py")
-        found[ROOT / name] = text
-    return found
+        outputs[ROOT / name] = text
+    return outputs

@@ -34,9 +34,9 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_RUNNING
 
-from quorate.ops.integrations.clients import Shared, await_end, check_options, check_seconds
+from quorate.ops.integrations.clients import SharedHandles, check_options, check_seconds, wait_for_call
 from quorate.ops.integrations.mirror import Mirror
-from quorate.ops.integrations.outages import outage_of, persist
+from quorate.ops.integrations.outages import outage_of, retry_in_background
 from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
@@ -45,7 +45,7 @@ from quorate.router.blocking.handles_generated import Client, Map
 
 T = TypeVar("T")
 
-FINISHED_S: Final = 3600.0
+FINISHED_TTL_S: Final = 3600.0
 """How long the map remembers the last run of a job that has finished."""
 CLAIM_WAIT_S: Final = 0.1
 """How long a scheduler waits for the answers to its claims. An answer that arrives later wakes the scheduler
@@ -53,8 +53,8 @@ again."""
 OUTAGE_S: Final = 1.0
 """A longer delay than this counts as an outage. The delayed runs then become due all at once, so waiting for
 an executor is no misfire for them either."""
-RETRY: Final = timedelta(seconds=1)
-RELOAD: Final = timedelta(seconds=10)
+RETRY_DELAY: Final = timedelta(seconds=1)
+RELOAD_DELAY: Final = timedelta(seconds=10)
 """The time between attempts to load a due job that this program could not load."""
 JOB_BYTES_MAX: Final = VALUE_BYTES_MAX - 256
 """The largest pickled job. It leaves room in the map's value for the fields that a claim adds."""
@@ -83,8 +83,8 @@ class _ClaimedJob(Job):
         job: Any = self
         if job.misfire_grace_time is not None:
             job.misfire_grace_time += waited_s
-            late = datetime.now(UTC) - self.run_times[-1 if job.coalesce else 0]
-            if waited_s > OUTAGE_S and late.total_seconds() <= job.misfire_grace_time:
+            lateness = datetime.now(UTC) - self.run_times[-1 if job.coalesce else 0]
+            if waited_s > OUTAGE_S and lateness.total_seconds() <= job.misfire_grace_time:
                 job.misfire_grace_time = None
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -119,7 +119,7 @@ class _Unloadable:
     retry_at: datetime
 
 
-def _timed(method: Callable[..., T]) -> Callable[..., T]:
+def _record_duration(method: Callable[..., T]) -> Callable[..., T]:
     """Decorates a store method to record its slow calls, during which APScheduler holds a lock that the
     scheduler's loop needs. Also repeats the call if the client is replaced."""
 
@@ -170,7 +170,7 @@ class JobStore(BaseJobStore):
             raise ValueError(f"pickle_protocol is {pickle_protocol!r}; give 0 to {pickle.HIGHEST_PROTOCOL}")
         self.pickle_protocol = pickle_protocol
         self._timeout: Final = check_seconds("the job store's timeout", timeout)
-        self._shared: Final = Shared(url, options, partial(Client.map, name=map, pinned=True))
+        self._shared: Final = SharedHandles(url, options, partial(Client.map, name=map, pinned=True))
         self._woken: Final = threading.Event()
         self._mirror = Mirror(*self._shared.current(), self._wake)
         self._due_at: Final[dict[str, datetime]] = {}
@@ -196,26 +196,26 @@ class JobStore(BaseJobStore):
 
     # --- Calls of programs ----------------------------------------------------------------------------
 
-    @_timed
+    @_record_duration
     def lookup_job(self, job_id: str) -> Any:
         """Returns the job, or None. Raises the error if this program cannot load it."""
         entry = self._entry(job_id)
         return None if entry is None else self._load(Job, entry.value)
 
-    @_timed
+    @_record_duration
     def get_all_jobs(self) -> list[Any]:
         """Returns the jobs that this program can load, by their next runs. Paused jobs come last."""
-        found = self._jobs.items(timeout=self._timeout)
+        records = self._jobs.items(timeout=self._timeout)
         jobs = []
-        for job_id, record in found:
+        for job_id, record in records:
             try:
                 if not _is_finished(record):
                     jobs.append(self._load(Job, record))
             except Exception as error:
                 self._leave(str(job_id), record, error)
-        return sorted(jobs, key=lambda job: (_utc(job.next_run_time) or _NEVER, job.id))
+        return sorted(jobs, key=lambda job: (_to_utc(job.next_run_time) or _NEVER, job.id))
 
-    @_timed
+    @_record_duration
     def add_job(self, job: Any) -> None:
         """Adds a job. Raises ConflictingIdError if the id is taken."""
         while not self._jobs.put_if_absent(job.id, self._record(job), timeout=self._timeout):
@@ -225,7 +225,7 @@ class JobStore(BaseJobStore):
             if entry is not None and self._replace(job, entry):
                 return
 
-    @_timed
+    @_record_duration
     def update_job(self, job: Any) -> None:
         """Replaces a job. Runs up to the last one that a scheduler has claimed are not run again."""
         if isinstance(job, _ClaimedJob):
@@ -236,7 +236,7 @@ class JobStore(BaseJobStore):
                 return
         raise JobLookupError(job.id)
 
-    @_timed
+    @_record_duration
     def remove_job(self, job_id: str) -> None:
         """Removes a job. Raises JobLookupError if there is none."""
         claim = self._claims.get(job_id)
@@ -248,7 +248,7 @@ class JobStore(BaseJobStore):
                 return
         raise JobLookupError(job_id)
 
-    @_timed
+    @_record_duration
     def remove_all_jobs(self) -> None:
         """Removes all jobs, including those that this program cannot load."""
         self._jobs.clear(timeout=self._timeout)
@@ -262,18 +262,18 @@ class JobStore(BaseJobStore):
         run that is already claimed: the caller may have read the job, or computed that run, just before
         another scheduler claimed it."""
         stored, record = _fields(entry), self._record(job)
-        last = stored.get("last")
-        if last is not None and record["next"] is not None and record["next"] <= last:
-            following = job.trigger.get_next_fire_time(last, max(last, datetime.now(UTC)))
-            record = self._advanced(job, following)
-            if _utc(job.next_run_time) != last:
+        last_claimed = stored.get("last")
+        if last_claimed is not None and record["next"] is not None and record["next"] <= last_claimed:
+            next_run = job.trigger.get_next_fire_time(last_claimed, max(last_claimed, datetime.now(UTC)))
+            record = self._advanced(job, next_run)
+            if _to_utc(job.next_run_time) != last_claimed:
                 text = (
                     "Job %r will not run at %s: its id has a later run, at %s. Use a later time or a new id"
                 )
-                self._logger.warning(text, job.id, job.next_run_time, last)
+                self._logger.warning(text, job.id, job.next_run_time, last_claimed)
             else:
                 self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
-        record.update(last=last, claim=stored.get("claim"))
+        record.update(last=last_claimed, claim=stored.get("claim"))
         ttl = _ttl(record)
         return self._jobs.replace(job.id, record, revision=entry.revision, ttl=ttl, timeout=self._timeout)
 
@@ -282,12 +282,12 @@ class JobStore(BaseJobStore):
         data = pickle.dumps(state, self.pickle_protocol)
         if not changes and len(data) > JOB_BYTES_MAX:
             raise TooLarge(f"a job of {len(data):,} bytes; store its data elsewhere, and pass it their name")
-        return {"job": data, "next": _utc(state["next_run_time"]), "written": time.time()}
+        return {"job": data, "next": _to_utc(state["next_run_time"]), "written": time.time()}
 
-    def _advanced(self, job: Any, following: datetime | None) -> dict[str, Any]:
-        if following is None:
+    def _advanced(self, job: Any, next_run: datetime | None) -> dict[str, Any]:
+        if next_run is None:
             return {"job": None, "next": None}
-        return self._record(job, next_run_time=following)
+        return self._record(job, next_run_time=next_run)
 
     def _load(self, kind: Any, record: Any) -> Any:
         job = kind.__new__(kind)
@@ -296,16 +296,16 @@ class JobStore(BaseJobStore):
         return job
 
     def _leave(self, job_id: str, record: Any, error: Exception) -> None:
-        """Skips a job that cannot be loaded until ``RELOAD`` has passed or the job changes. Logs each
+        """Skips a job that cannot be loaded until ``RELOAD_DELAY`` has passed or the job changes. Logs each
         distinct error once."""
         previous = self._unloadable.get(job_id)
-        self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD)
+        self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD_DELAY)
         if previous is None or previous.error != repr(error):
             self._logger.warning("Cannot load job %r, and leaves it to other schedulers: %r", job_id, error)
 
     # --- Calls of the scheduler's loop ----------------------------------------------------------------
 
-    @_timed
+    @_record_duration
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claims the runs that are due, and returns the jobs whose claims this scheduler has won."""
         began = time.time()
@@ -323,15 +323,15 @@ class JobStore(BaseJobStore):
             if job_id not in self._claims and (claim := self._claim(job_id, now, began)) is not None:
                 self._claims[job_id] = claim
                 calls.append(claim.call)
-        for late in wait(calls, self._timeout if self._scheduler is None else CLAIM_WAIT_S).not_done:
-            late.add_done_callback(self._wake)
+        for pending_call in wait(calls, self._timeout if self._scheduler is None else CLAIM_WAIT_S).not_done:
+            pending_call.add_done_callback(self._wake)
         for job_id, claim in list(self._claims.items()):
             self._settle(job_id, claim, now)
         if self._scheduler is not None and self._scheduler.state != STATE_RUNNING:
             self._give_back()
             return []
-        due = [one for one in self._claims.values() if one.is_won and _utc(one.job.next_run_time) <= now]
-        due.sort(key=lambda claim: (_utc(claim.job.next_run_time), claim.job.id))
+        due = [one for one in self._claims.values() if one.is_won and _to_utc(one.job.next_run_time) <= now]
+        due.sort(key=lambda claim: (_to_utc(claim.job.next_run_time), claim.job.id))
         ended = time.time()
         for claim in due:
             claim.job.excuse(ended - claim.waits_since)
@@ -362,15 +362,15 @@ class JobStore(BaseJobStore):
         self._mirror.close()
         self._give_back()
         self._claims.clear()
-        end = time.monotonic() + self._timeout
-        for returned, claim in list(self._returns.items()):
+        deadline = time.monotonic() + self._timeout
+        for undo, claim in list(self._returns.items()):
             try:
-                with outage_of(self._mirror.client, self._mirror.source.name).heeded(None):
-                    await_end(returned, max(0.0, end - time.monotonic()))
+                with outage_of(self._mirror.client, self._mirror.source.name).fail_fast(None):
+                    wait_for_call(undo, max(0.0, deadline - time.monotonic()))
             except TimeoutError as error:
                 self._report_lost(claim, repr(error))
             else:
-                if not returned.done():
+                if not undo.done():
                     self._report_lost(claim, f"the cluster did not take it back within {self._timeout:g} s")
 
     def _on_event(self, event: Any) -> None:
@@ -398,27 +398,29 @@ class JobStore(BaseJobStore):
         """Undoes a claim in the background: waits for the claim's answer, then restores the job's previous
         entry if the entry still holds that claim."""
         job_id = claim.job.id
-        returned: Future[None] = Future()
-        self._returns[returned] = claim
-        returned.add_done_callback(self._returns.pop)
+        undone: Future[None] = Future()
+        self._returns[undone] = claim
+        undone.add_done_callback(self._returns.pop)
 
         def read() -> None:
-            persist(client, restore, jobs.entry, job_id)
+            retry_in_background(client, restore, jobs.entry, job_id)
 
         def restore(entry: Any) -> None:
             stored = _fields(entry)
             if stored == claim.after:
-                persist(client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision)
+                retry_in_background(
+                    client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision
+                )
                 return
             if stored.get("claim") == claim.after["claim"]:
                 self._report_lost(claim, "the job has changed since this scheduler claimed the run")
-            returned.set_result(None)
+            undone.set_result(None)
 
         def finish(is_restored: bool | None) -> None:
             if is_restored is False:
                 read()
             else:
-                returned.set_result(None)
+                undone.set_result(None)
 
         claim.call.add_done_callback(lambda _: read())
 
@@ -434,7 +436,7 @@ class JobStore(BaseJobStore):
             self._backlogs.pop(job_id, None)
             self._schedule(job_id)
         if len(self._heap) > 2 * len(self._due_at) + 100:
-            self._heap = sorted((at, job_id) for job_id, at in self._due_at.items())
+            self._heap = sorted((due_time, job_id) for job_id, due_time in self._due_at.items())
 
     def _list(self) -> set[Any]:
         """Reads all jobs again, and returns the ids of those that changed. Used when the store has no
@@ -451,13 +453,13 @@ class JobStore(BaseJobStore):
     def _schedule(self, job_id: str) -> None:
         """Sets when to claim a job, by its entry in the mirror."""
         record = _fields(self._mirror.entries.get(job_id))
-        if isinstance(at := record.get("next"), datetime) and isinstance(job_id, str):
+        if isinstance(due_time := record.get("next"), datetime) and isinstance(job_id, str):
             if (failure := self._unloadable.get(job_id)) is not None and failure.record == record:
-                at = max(at, failure.retry_at)
+                due_time = max(due_time, failure.retry_at)
             if job_id in self._backlogs:
-                at = datetime.now(UTC) + RETRY
-            self._due_at[job_id] = at
-            heapq.heappush(self._heap, (at, job_id))
+                due_time = datetime.now(UTC) + RETRY_DELAY
+            self._due_at[job_id] = due_time
+            heapq.heappush(self._heap, (due_time, job_id))
         else:
             self._due_at.pop(job_id, None)
             self._unloadable.pop(job_id, None)
@@ -471,38 +473,40 @@ class JobStore(BaseJobStore):
         """Starts to claim the due runs of a job. ``began`` is when the current ``get_due_jobs`` call started.
         Returns None if this program cannot run the job now."""
         stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
-        now, running = self._backlogs.pop(job_id, now), 0
+        now, running_instances = self._backlogs.pop(job_id, now), 0
         try:
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
                 executor = self._scheduler._lookup_executor(job.executor)
-                running = getattr(executor, "_instances", {}).get(job_id, 0)
+                running_instances = getattr(executor, "_instances", {}).get(job_id, 0)
             job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
-            after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
-            after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)
+            new_record = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
+            new_record.update(last=_to_utc(job.run_times[-1]), claim=uuid4().hex)
         except Exception as error:
             self._leave(job_id, stored.value, error)
             self._schedule(job_id)
             return None
         waits_since = waits_since or began - self._delay_of(job)
-        if began - waits_since > OUTAGE_S and not job.coalesce and running >= job.max_instances:
+        if began - waits_since > OUTAGE_S and not job.coalesce and running_instances >= job.max_instances:
             # After an outage, the first delayed run is still running. Submitting the others now would make
             # the scheduler drop them.
             self._backlogs[job_id], self._repeated[job_id] = now, waits_since
             self._schedule(job_id)
             return None
-        client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(after)
-        call = client.submit(jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
-        return _Claim(job, stored, after, call, waits_since)
+        client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(new_record)
+        call = client.submit(jobs.replace, job_id, new_record, revision=stored.revision, ttl=ttl)
+        return _Claim(job, stored, new_record, call, waits_since)
 
     def _delay_of(self, job: _ClaimedJob) -> float:
         """Returns how long the job was overdue because its entry had not reached the mirror yet, or because
         slow calls blocked the scheduler's loop."""
         record: Any = self._mirror.entries[job.id].value
         due = job.run_times[0].timestamp()
-        on_its_way = self._mirror.arrivals[job.id] - max(due, record.get("written", 0), self._mirror.began_at)
-        held_up = sum(max(0.0, ended - max(due, began)) for began, ended in list(self._slow_calls))
-        return float(max(on_its_way, held_up))
+        transit_s = self._mirror.arrival_times[job.id] - max(
+            due, record.get("written", 0), self._mirror.began_at
+        )
+        blocked_s = sum(max(0.0, ended - max(due, began)) for began, ended in list(self._slow_calls))
+        return float(max(transit_s, blocked_s))
 
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
         """Processes the answer to a claim, if it has arrived. Marks the claim as won, or drops it if this
@@ -516,7 +520,7 @@ class JobStore(BaseJobStore):
             answer = claim.call.result()
         except QuorateError as error:
             self._logger.warning("Cannot claim the run of job %r, and tries again: %r", job_id, error)
-            claim.ask_at = _utc(now) + RETRY
+            claim.ask_at = _to_utc(now) + RETRY_DELAY
             return
         if isinstance(answer, Entry) and answer.revision != claim.before.revision:
             stored = _fields(answer)
@@ -557,10 +561,10 @@ def _is_finished(record: object) -> bool:
 
 
 def _ttl(record: dict[str, Any]) -> float | None:
-    return FINISHED_S if _is_finished(record) else None
+    return FINISHED_TTL_S if _is_finished(record) else None
 
 
-def _utc(at: Any) -> Any:
+def _to_utc(moment: Any) -> Any:
     """Converts a time to UTC, and leaves None as it is. Two times in the same zone compare by their wall
     clocks, which repeat an hour when daylight saving time ends."""
-    return None if at is None else at.astimezone(UTC)
+    return None if moment is None else moment.astimezone(UTC)

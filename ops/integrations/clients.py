@@ -2,7 +2,7 @@
 such as Celery and Django) open in a process, and validates their settings.
 
 When another cluster takes the place of a client's own, as after ``quorate dev`` restarts with new data, that
-client is *replaced*: it is closed, and the tools continue with a new one. See :class:`Shared`.
+client is *replaced*: it is closed, and the tools continue with a new one. See :class:`SharedHandles`.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.wire.limits import TTL_MS_MAX
-from quorate.router.blocking.client import connect, end_with, mismatch_of
+from quorate.router.blocking.client import connect, fail_client, get_cluster_mismatch
 from quorate.router.blocking.handles_generated import Client
-from quorate.router.blocking.waits import reached
+from quorate.router.blocking.waits import wait_interruptibly
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -45,7 +45,7 @@ logger: Final = logging.getLogger("quorate.clients")
 _clients: Final[dict[object, Client]] = {}
 """The shared clients. The first client is keyed by its URL and options, and each successor by the client that
 it replaces."""
-_replaced: Final[set[Client]] = set()
+_replaced_clients: Final[set[Client]] = set()
 _defaults: Final[dict[str, Any]] = {}
 """Default options of this process's clients. An integration's own settings override them."""
 
@@ -56,18 +56,18 @@ def use_quota_reserve() -> None:
     _defaults["quota_reserve"] = True
 
 
-def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
+def check_options(setting_name: str, options: Mapping[str, Any], extra_names: Iterable[str] = ()) -> None:
     """Raises ValueError for an option that is neither in ``CLIENT_OPTIONS`` nor one of the extra names."""
-    known = (*own, *CLIENT_OPTIONS)
+    known_names = (*extra_names, *CLIENT_OPTIONS)
     for name in options:
-        if name not in known:
-            raise ValueError(f"{place} has no option {name!r}; choose from {', '.join(known)}")
+        if name not in known_names:
+            raise ValueError(f"{setting_name} has no option {name!r}; choose from {', '.join(known_names)}")
 
 
-def check_seconds(place: str, seconds: object) -> float:
+def check_seconds(setting_name: str, seconds: object) -> float:
     """Returns a duration in seconds as a float. Raises ValueError unless it is a finite number above 0."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
-        raise ValueError(f"{place} is {seconds!r}; give a number of seconds above 0")
+        raise ValueError(f"{setting_name} is {seconds!r}; give a number of seconds above 0")
     return float(seconds)
 
 
@@ -98,16 +98,16 @@ def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
 def is_replaced(client: Client) -> bool:
     """Whether another cluster has taken the addresses of a shared client. If so, closes the client. Any
     thread may call it. It neither waits nor connects."""
-    mismatch = None if client in _replaced else mismatch_of(client)
+    mismatch = None if client in _replaced_clients else get_cluster_mismatch(client)
     if mismatch is not None:
-        _replaced.add(client)
+        _replaced_clients.add(client)
         logger.warning("another cluster has taken the addresses of a client, so a new one is opened")
-        end_with(client, ClientClosed(str(mismatch)))
-    return client in _replaced
+        fail_client(client, ClientClosed(str(mismatch)))
+    return client in _replaced_clients
 
 
 @contextmanager
-def until_replaced(client: Client) -> Iterator[None]:
+def suppress_if_replaced(client: Client) -> Iterator[None]:
     """Suppresses the block's error if a call failed because ``client`` was replaced. The caller then repeats
     the block with the new client. That is safe: no call of the block has reached the new cluster."""
     try:
@@ -117,36 +117,36 @@ def until_replaced(client: Client) -> Iterator[None]:
             raise
 
 
-class Shared(Generic[T]):
+class SharedHandles(Generic[T]):
     """The handles that an integration opens with a shared client. They are reopened when that client is
     replaced."""
 
     def __init__(self, url: str | None, settings: Mapping[str, Any], opener: Callable[[Client], T]) -> None:
         """Raises the errors of :func:`shared_client` and of ``opener``."""
-        self._find: Final = partial(shared_client, url, dict(settings))
+        self._get_client: Final = partial(shared_client, url, dict(settings))
         self._opener: Final = opener
         self._defaults = dict(_defaults)
-        self._last = (client := self._find()), opener(client)
+        self._client_and_handles = (client := self._get_client()), opener(client)
 
     def current(self) -> tuple[Client, T]:
         """Returns the current client and its handles, reopening them if the client was replaced."""
-        if is_replaced(self._last[0]) or self._defaults != _defaults:
-            self._last = (client := self._find()), self._opener(client)
+        if is_replaced(self._client_and_handles[0]) or self._defaults != _defaults:
+            self._client_and_handles = (client := self._get_client()), self._opener(client)
             self._defaults = dict(_defaults)
-        return self._last
+        return self._client_and_handles
 
     def call(self, work: Callable[..., R], /, *arguments: Any, **options: Any) -> R:
         """Calls ``work`` with the handles and the arguments, and again if their client is replaced."""
         while True:
             client, handles = self.current()
-            with until_replaced(client):
+            with suppress_if_replaced(client):
                 return work(handles, *arguments, **options)
 
 
-def await_end(call: Future[Any], seconds: float | None) -> None:
+def wait_for_call(call: Future[Any], seconds: float | None) -> None:
     """Waits for a submitted call as for a blocking call: an interrupt ends the wait, and so does an outage
     inside ``Outage.heeded``."""
-    reached(lambda left: bool(wait([call], left).done), seconds)
+    wait_interruptibly(lambda left: bool(wait([call], left).done), seconds)
 
 
 def call_each(
@@ -162,12 +162,12 @@ def call_each(
     results = []
 
     def finish_first() -> None:
-        await_end(calls[0], None)
+        wait_for_call(calls[0], None)
         results.append(calls.popleft().result())
 
     try:
-        for one in arguments:
-            calls.append(client.submit(method, *one, **options))
+        for call_arguments in arguments:
+            calls.append(client.submit(method, *call_arguments, **options))
             if len(calls) == window:
                 finish_first()
         while calls:

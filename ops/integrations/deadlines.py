@@ -25,7 +25,7 @@ from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.parts import WHOLE_BYTES_MAX, LargeMap, is_reference
 from quorate.primitives.types.map.handle import Entry
 
-WINDOW: Final = 200
+CONCURRENT_CALLS: Final = 200
 """The maximum number of calls to the cluster in progress at a time."""
 MARGIN_S: Final = 600.0
 """A deadline note (a separate map entry) outlives its cache entry by this many seconds, since the entry's
@@ -33,14 +33,14 @@ Raft group may be down while the note's group is up."""
 _STAMP: Final = struct.Struct(">dc")
 """The layout of the suffix after a pickle: the deadline, and a letter for the call that wrote it (set or
 add). The letter is unambiguous: a pickle ends with a full stop, and a reference to parts with a digit."""
-_SET: Final = b"S"
-_ADDED: Final = b"A"
+_STAMP_OF_SET: Final = b"S"
+_STAMP_OF_ADD: Final = b"A"
 _NO_NOTE: Final = (math.inf, None)
 """Stands in for a missing deadline note. A note is a pair of the deadline and ``Entry.expires``."""
 
 
 def _is_stamped(stored: Any) -> bool:
-    return isinstance(stored, bytes) and stored.endswith((_SET, _ADDED))
+    return isinstance(stored, bytes) and stored.endswith((_STAMP_OF_SET, _STAMP_OF_ADD))
 
 
 def _deadline(stored: Any, note: Any) -> float:
@@ -53,35 +53,39 @@ def _note_key(key: str | bytes) -> bytes:
     return b"until " + (hashlib.sha256(key.encode()).digest() if isinstance(key, str) else key)
 
 
-def stamped(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
+def add_stamp(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
     """Returns the value to store: a pickle with its deadline appended if that fits, otherwise the value
-    unchanged. Call :func:`note` after storing it."""
+    unchanged. Call :func:`write_deadline_notes` after storing it."""
     if ttl is None or not isinstance(value, bytes) or len(value) + _STAMP.size > WHOLE_BYTES_MAX:
         return value
-    return value + _STAMP.pack(time.time() + ttl, _ADDED if is_added else _SET)
+    return value + _STAMP.pack(time.time() + ttl, _STAMP_OF_ADD if is_added else _STAMP_OF_SET)
 
 
-def note(large: LargeMap, written: Mapping[Any, Any], ttl: float | None, *, timeout: float) -> None:
+def write_deadline_notes(
+    large: LargeMap, written: Mapping[Any, Any], ttl: float | None, *, timeout: float
+) -> None:
     """Stores the deadline in a separate map entry for each written value that has no deadline appended."""
     keys = [key for key, value in written.items() if not _is_stamped(value)]
     if ttl is None or not keys:
         return
     # Read the entries before their TTLs: if another write comes in between, the note is ignored rather than
     # wrong.
-    entries = call_each(large.client, WINDOW, large.map.entry, zip(keys), timeout=timeout)
-    seconds = call_each(large.client, WINDOW, large.map.ttl, zip(keys), timeout=timeout)
+    entries = call_each(large.client, CONCURRENT_CALLS, large.map.entry, zip(keys), timeout=timeout)
+    ttls = call_each(large.client, CONCURRENT_CALLS, large.map.ttl, zip(keys), timeout=timeout)
     notes: dict[Any, Any] = {
         _note_key(key): [time.time() + left, entry.expires]
-        for key, entry, left in zip(keys, entries, seconds, strict=True)
+        for key, entry, left in zip(keys, entries, ttls, strict=True)
         if entry is not None and left is not None
     }
     large.map.put_many(notes, ttl=time_to_live(ttl + MARGIN_S), timeout=timeout)
 
 
-def _notes(large: LargeMap, found: Mapping[Any, Any], timeout: float) -> dict[Any, Any]:
-    wanted: dict[Any, Any] = {_note_key(key): key for key, value in found.items() if not _is_stamped(value)}
-    notes = large.map.get_many(wanted, timeout=timeout) if wanted else {}
-    return {wanted[key]: one for key, one in notes.items()}
+def _read_notes(large: LargeMap, values: Mapping[Any, Any], timeout: float) -> dict[Any, Any]:
+    keys_by_note_key: dict[Any, Any] = {
+        _note_key(key): key for key, value in values.items() if not _is_stamped(value)
+    }
+    notes = large.map.get_many(keys_by_note_key, timeout=timeout) if keys_by_note_key else {}
+    return {keys_by_note_key[key]: one for key, one in notes.items()}
 
 
 def _is_overdue(entry: Entry[Any], note: Any) -> bool:
@@ -91,27 +95,29 @@ def _is_overdue(entry: Entry[Any], note: Any) -> bool:
         return bool(note[1] == entry.expires)
     # An older release's ``touch`` does not update the stamp. A lock taken with ``add`` and renewed that way
     # must stay taken.
-    return entry.value.endswith(_SET) or entry.revision == entry.created
+    return entry.value.endswith(_STAMP_OF_SET) or entry.revision == entry.created
 
 
-def alive(large: LargeMap, found: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:
+def drop_overdue(large: LargeMap, values: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:
     """Returns the values that were read from the map, without the entries that are past their deadlines."""
-    notes, kept = _notes(large, found, timeout), {}
-    for key, stored in found.items():
-        own = notes.get(key, _NO_NOTE)
-        if _deadline(stored, own) > time.time():
-            kept[key] = stored
+    notes, live_values = _read_notes(large, values, timeout), {}
+    for key, stored in values.items():
+        deadline_note = notes.get(key, _NO_NOTE)
+        if _deadline(stored, deadline_note) > time.time():
+            live_values[key] = stored
         # The note or stamp may be outdated. Only the full entry shows that, which costs a round trip.
-        elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(entry, own):
-            kept[key] = entry.value
-    return kept
+        elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(
+            entry, deadline_note
+        ):
+            live_values[key] = entry.value
+    return live_values
 
 
 def is_overdue(large: LargeMap, key: Any, entry: Entry[Any], *, timeout: float) -> bool:
     """Whether an entry is past its deadline."""
     if entry.expires is None:
         return False
-    return _is_overdue(entry, _notes(large, {key: entry.value}, timeout).get(key, _NO_NOTE))
+    return _is_overdue(entry, _read_notes(large, {key: entry.value}, timeout).get(key, _NO_NOTE))
 
 
 def renew(large: LargeMap, key: Any, ttl: float | None, *, timeout: float) -> bool:
@@ -124,9 +130,9 @@ def renew(large: LargeMap, key: Any, ttl: float | None, *, timeout: float) -> bo
             if not large.set_ttl(key, ttl, timeout=timeout):
                 break
         else:
-            stored = stamped(stored[: -_STAMP.size] if _is_stamped(stored) else stored, ttl)
+            stored = add_stamp(stored[: -_STAMP.size] if _is_stamped(stored) else stored, ttl)
             if not large.map.replace(key, stored, revision=entry.revision, ttl=ttl, timeout=timeout):
                 continue
-        note(large, {key: stored}, ttl, timeout=timeout)
+        write_deadline_notes(large, {key: stored}, ttl, timeout=timeout)
         return True
     return False

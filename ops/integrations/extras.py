@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from quorate.router.extras import how_to_add
+from quorate.router.extras import format_install_hint
 
 
 @contextmanager
@@ -17,5 +17,5 @@ def needs(extra: str, *packages: str) -> Iterator[None]:
     except ModuleNotFoundError as error:
         if error.name not in (extra, *packages):
             raise
-        text = f"quorate.{extra} needs the package {error.name}: {how_to_add(extra)}"
+        text = f"quorate.{extra} needs the package {error.name}: {format_install_hint(extra)}"
         raise ModuleNotFoundError(text, name=error.name) from error

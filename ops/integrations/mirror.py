@@ -29,7 +29,7 @@ class Mirror:
         self._inbox: _Inbox | None = None
         self.entries: Final[dict[Any, Event]] = {}
         """For each key in the map: its latest event, which has the value and the revision."""
-        self.arrivals: Final[dict[Any, float]] = {}
+        self.arrival_times: Final[dict[Any, float]] = {}
         """For each key: the wall-clock time at which its latest event arrived."""
         self.began_at = 0.0
         """The wall-clock time at which the watch was requested."""
@@ -53,18 +53,18 @@ class Mirror:
             raise
         if events is None:
             return set()
-        changed = set(events)
+        changed_keys = set(events)
         if not inbox.is_applied:
-            changed.update(self.entries)
+            changed_keys.update(self.entries)
             self.entries.clear()
-            self.arrivals.clear()
+            self.arrival_times.clear()
             inbox.is_applied = self.is_listed = True
         for key, arrival in events.items():
             if arrival is None:
-                del self.entries[key], self.arrivals[key]
+                del self.entries[key], self.arrival_times[key]
             else:
-                self.entries[key], self.arrivals[key] = arrival
-        return changed
+                self.entries[key], self.arrival_times[key] = arrival
+        return changed_keys
 
     def close(self) -> None:
         """Ends the watch. The next update lists the map again."""
@@ -88,12 +88,12 @@ class _Inbox:
         self._events: dict[Any, tuple[Event, float] | None] = {}
         """By key: the latest event that is not yet taken and its arrival time, or None if the key was
         removed."""
-        self._known: Final[set[Any]] = set()
+        self._mirrored_keys: Final[set[Any]] = set()
         """The keys that the mirror has."""
         self._is_listed = self._is_closed = False
         self._watch: Watch | None = None
         self._call: Future[Any] = client.submit(source.watch, initial=True, progress=True)
-        self._call.add_done_callback(self._ended)
+        self._call.add_done_callback(self._on_call_done)
         self.is_applied = False
 
     def take(self) -> dict[Any, tuple[Event, float] | None] | None:
@@ -103,34 +103,36 @@ class _Inbox:
                 raise self._call.exception() or _Cleared
             self._watch = watch = self._call.result()
             self._call = self._client.submit(watch.each, self._receive)
-            self._call.add_done_callback(self._ended)
+            self._call.add_done_callback(self._on_call_done)
         with self._lock:
             if not self._is_listed:
                 return None
             events, self._events = self._events, {}
-            self._known.update(events)
-            self._known.difference_update(key for key, event in events.items() if event is None)
+            self._mirrored_keys.update(events)
+            self._mirrored_keys.difference_update(key for key, event in events.items() if event is None)
         return events
 
     def _receive(self, event: Event) -> None:
         if event.kind == "cleared":
             raise _Cleared
         with self._lock:
-            had_news = self._is_listed and bool(self._events)
+            had_pending_events = self._is_listed and bool(self._events)
             was_listed = self._is_listed
             if event.kind == "progress":
                 self._is_listed = True
             elif event.kind in ("listed", "put"):
                 self._events[event.key] = event, time.time()
-            elif event.key in self._known:
+            elif event.key in self._mirrored_keys:
                 self._events[event.key] = None
             else:
                 self._events.pop(event.key, None)
-            is_news = self._is_listed and not had_news and (bool(self._events) or not was_listed)
-        if is_news:
+            should_wake = (
+                self._is_listed and not had_pending_events and (bool(self._events) or not was_listed)
+            )
+        if should_wake:
             self._wake()
 
-    def _ended(self, call: Future[Any]) -> None:
+    def _on_call_done(self, call: Future[Any]) -> None:
         if not self._is_closed:
             self._wake()
 

@@ -32,16 +32,16 @@ from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.client import is_refused
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import this_thread
-from quorate.router.session.network.node_requests import unreachable
+from quorate.router.session.network.node_requests import format_unreachable
 
 TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
 """Errors after which the same call may succeed."""
 CONNECT_S: Final = 4.0
 """The default of Celery's ``broker_connection_timeout``."""
-REFUSED: Final = 0.5
-SILENT: Final = 2.5
-"""The cluster counts as down after this many connection timeouts without an answer. ``REFUSED`` applies
-instead if every node refuses connections."""
+TIMEOUTS_IF_REFUSED: Final = 0.5
+TIMEOUTS_IF_SILENT: Final = 2.5
+"""The cluster counts as down after this many connection timeouts without an answer. ``TIMEOUTS_IF_REFUSED``
+applies instead if every node refuses connections."""
 RETRY_SECONDS: Final = 0.5
 
 logger: Final = logging.getLogger("quorate.outages")
@@ -52,7 +52,7 @@ class ClusterDown(TimeoutError):
 
 
 @dataclass(frozen=True, slots=True)
-class _Question:
+class _Probe:
     call: Future[bool]
     asked_at: float
 
@@ -63,32 +63,34 @@ class Outage:
     def __init__(self, client: Client, name: str) -> None:
         self._client: Final = client
         self._name: Final = name
-        self._question: Final[ProcessLocal[_Question]] = ProcessLocal()
+        self._probe: Final[ProcessLocal[_Probe]] = ProcessLocal()
 
-    def _open(self) -> _Question | None:
-        question = self._question.get()
-        return None if question is None or question.call.done() else question
+    def _pending_probe(self) -> _Probe | None:
+        probe = self._probe.get()
+        return None if probe is None or probe.call.done() else probe
 
     def ask(self) -> None:
         """Sends a probe to find out whether the cluster is down, unless one is pending. Does not wait."""
-        if self._open() is None:
+        if self._pending_probe() is None:
             with suppress(ClientClosed):  # Calls on a closed client fail anyway.
                 call = self._client.submit(self._client.exists, self._name)
-                self._question.put(_Question(call, time.monotonic()))
+                self._probe.put(_Probe(call, time.monotonic()))
 
-    def reason(self, connect_s: float | None) -> str:
+    def down_reason(self, connect_s: float | None) -> str:
         """Returns why the cluster counts as down, or an empty string if it does not."""
-        if (question := self._open()) is None:
+        if (probe := self._pending_probe()) is None:
             return ""
-        waited_s = time.monotonic() - question.asked_at
-        if waited_s < (connect_s or CONNECT_S) * (REFUSED if is_refused(self._client) else SILENT):
+        waited_s = time.monotonic() - probe.asked_at
+        if waited_s < (connect_s or CONNECT_S) * (
+            TIMEOUTS_IF_REFUSED if is_refused(self._client) else TIMEOUTS_IF_SILENT
+        ):
             return ""
         failures = self._client.failures
-        cause = unreachable(failures) if failures else "it may lack a majority, see `quorate status`"
+        cause = format_unreachable(failures) if failures else "it may lack a majority, see `quorate status`"
         return f"the cluster has not answered for {waited_s:.0f} s: {cause}"
 
     @contextmanager
-    def heeded(self, connect_s: float | None, error: type[ClusterDown] = ClusterDown) -> Iterator[None]:
+    def fail_fast(self, connect_s: float | None, error: type[ClusterDown] = ClusterDown) -> Iterator[None]:
         """Makes the block's calls raise ``error`` while the cluster is down. Inside a Celery task they keep
         waiting instead: no web server kills a task, and a chain would break if its task could not send the
         next one."""
@@ -96,17 +98,17 @@ class Outage:
         def check(*, is_slow: bool = True) -> None:
             if is_slow:
                 self.ask()
-            if text := self.reason(connect_s):
-                raise error(text)
+            if down_reason := self.down_reason(connect_s):
+                raise error(down_reason)
 
-        outer = this_thread.check
+        outer_check = this_thread.check
         if not is_in_task():
             check(is_slow=False)
             this_thread.check = check
         try:
             yield
         finally:
-            this_thread.check = outer
+            this_thread.check = outer_check
 
 
 _outages: Final[dict[Client, Outage]] = {}
@@ -117,35 +119,35 @@ def outage_of(client: Client, name: str) -> Outage:
     return _outages.get(client) or _outages.setdefault(client, Outage(client, name))
 
 
-def persist(
+def retry_in_background(
     client: Client,
-    then: Callable[[Any], object],
+    on_done: Callable[[Any], object],
     method: Callable[..., Any],
     /,
     *arguments: Any,
     **options: Any,
 ) -> None:
-    """Starts an idempotent call in the background, and retries it after transient errors. Then calls ``then``
-    with the result, or with None if the call cannot succeed."""
+    """Starts an idempotent call in the background, and retries it after transient errors. Then calls
+    ``on_done`` with the result, or with None if the call cannot succeed."""
 
     def start() -> None:
         try:
             client.submit(method, *arguments, **options).add_done_callback(finish)
         except ClientClosed:  # The process exits, or the client is replaced. Its session has ended.
-            then(None)
+            on_done(None)
 
     def finish(call: Future[Any]) -> None:
         error = call.exception()
         if error is None:
-            then(call.result())
+            on_done(call.result())
         elif is_replaced(client):  # The call's target is gone with the old cluster.
-            then(None)
+            on_done(None)
         elif isinstance(error, TRANSIENT):
             logger.warning("%s() failed and is repeated: %s", method.__name__, error)
             call_later(RETRY_SECONDS, start)
         else:
             logger.error("%s() failed: %s", method.__name__, error)
-            then(None)
+            on_done(None)
 
     start()
 

@@ -42,15 +42,15 @@ BYTES_MAX: Final = (64 << 20) + (64 << 10)
 WHOLE_BYTES_MAX: Final = VALUE_BYTES_MAX - 16
 """A string or bytes value up to this size is stored whole, not in parts."""
 PART_BYTES: Final = 512 << 10
-WINDOW: Final = 4
+CONCURRENT_PARTS: Final = 4
 """The maximum number of parts in transfer at a time. More would delay other calls to the same Raft group."""
 MARGIN_S: Final = 10.0
 """Parts live this many seconds longer than the entry or message that refers to them, whose time to live
 starts later."""
-NEW_S: Final = 60.0
+OWNER_WRITE_LIMIT_S: Final = 60.0
 """The seconds that a writer has, after storing a value's ``new/`` note, to write the entry or message that
 refers to the value. After that, a sweep may remove the parts."""
-_MARK: Final = b"N.parts "
+_REFERENCE_PREFIX: Final = b"N.parts "
 """The prefix of every reference to parts. It is also a pickle of None, so the caches of older releases see a
 miss."""
 
@@ -61,7 +61,7 @@ Owner = dict[str, Any]
 
 def is_reference(value: object) -> TypeGuard[bytes]:
     """Whether a stored value is a reference to a large value that is stored in parts."""
-    return type(value) is bytes and value.startswith(_MARK)
+    return type(value) is bytes and value.startswith(_REFERENCE_PREFIX)
 
 
 def is_large(value: object) -> bool:
@@ -73,15 +73,15 @@ def is_large(value: object) -> bool:
 
 
 def _id(reference: bytes) -> str:
-    return reference.removeprefix(_MARK).decode()
+    return reference.removeprefix(_REFERENCE_PREFIX).decode()
 
 
-def _keys(reference: bytes) -> list[str]:
+def _part_keys(reference: bytes) -> list[str]:
     id = _id(reference)
     return [f"part/{id}/{number}" for number in range(int(id.partition("-")[2]))]
 
 
-def _longer(ttl: float | None) -> float | None:
+def _add_margin(ttl: float | None) -> float | None:
     return None if ttl is None else ttl + MARGIN_S
 
 
@@ -94,56 +94,66 @@ class Parts:
         self._map: Final = client.sorted_map(name, pinned=True)
         self.sweeper: Final = chores.Chore(self.sweep)
 
-    def _cut(self, value: str | bytes) -> tuple[bytes, Iterator[tuple[str, bytes]]]:
+    def _split(self, value: str | bytes) -> tuple[bytes, Iterator[tuple[str, bytes]]]:
         """Returns a new reference, and each part with its key. Raises TooLarge."""
         data = b"t" + value.encode() if isinstance(value, str) else b"b" + value
         if len(data) > BYTES_MAX:
             raise TooLarge(f"a value of {len(data):,} bytes; at most 64 MiB are stored")
         starts = range(0, len(data), PART_BYTES)
-        reference = _MARK + f"{uuid4().hex}-{len(starts)}".encode()
-        return reference, zip(_keys(reference), (data[at : at + PART_BYTES] for at in starts), strict=True)
+        reference = _REFERENCE_PREFIX + f"{uuid4().hex}-{len(starts)}".encode()
+        return reference, zip(
+            _part_keys(reference), (data[offset : offset + PART_BYTES] for offset in starts), strict=True
+        )
 
     def put_briefly(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
         """Stores a value without an owner, so that it simply expires after ``ttl``. Returns its reference."""
-        reference, parts = self._cut(value)
-        call_each(self._client, WINDOW, self._map.put, parts, ttl=_longer(ttl), timeout=timeout)
+        reference, parts = self._split(value)
+        call_each(self._client, CONCURRENT_PARTS, self._map.put, parts, ttl=_add_margin(ttl), timeout=timeout)
         return reference
 
     @contextmanager
-    def stored(
+    def store_for_owner(
         self, value: str | bytes, owner: Owner, ttl: float | None, *, timeout: float | None
     ) -> Iterator[bytes]:
         """Stores a value, and yields the reference, which the block may write to the owner. Raises TooLarge,
         and Unavailable if the parts were removed meanwhile."""
-        reference, parts = self._cut(value)
+        reference, parts = self._split(value)
         self.sweeper.start()
         try:
-            call_each(self._client, WINDOW, self._map.put, parts, session=True, timeout=timeout)
-            began = time.time()
-            note: Any = {"owner": owner, "at": began}
-            self._map.put(f"new/{_id(reference)}", note, ttl=_longer(ttl), timeout=timeout)
-            if not self._set_ttl(_keys(reference), ttl, timeout):
+            call_each(self._client, CONCURRENT_PARTS, self._map.put, parts, session=True, timeout=timeout)
+            started_at = time.time()
+            note: Any = {"owner": owner, "at": started_at}
+            self._map.put(f"new/{_id(reference)}", note, ttl=_add_margin(ttl), timeout=timeout)
+            if not self._set_ttl(_part_keys(reference), ttl, timeout):
                 raise Unavailable("the session was lost while a large value was stored; store it again")
         except Exception:
-            for key in (*_keys(reference), f"new/{_id(reference)}"):  # The session may outlive this failure.
+            for key in (
+                *_part_keys(reference),
+                f"new/{_id(reference)}",
+            ):  # The session may outlive this failure.
                 self._client.submit(self._map.remove, key)
             raise
         yield reference
-        is_in_time = self._rename(reference, owner, ttl, timeout)
+        is_in_time = self._mark_used(reference, owner, ttl, timeout)
         if not self._is_used(reference, owner, timeout):
             self.discard(reference, timeout=timeout)
-        if not is_in_time and (ttl is None or time.time() < began + ttl):  # Otherwise it has expired.
-            raise Unavailable(f"a large value took over {NEW_S:.0f} s and may be removed; store it again")
+        if not is_in_time and (ttl is None or time.time() < started_at + ttl):  # Otherwise it has expired.
+            raise Unavailable(
+                f"a large value took over {OWNER_WRITE_LIMIT_S:.0f} s and may be removed; store it again"
+            )
 
     def _set_ttl(self, keys: list[str], ttl: float | None, timeout: float | None) -> bool:
-        arguments = [(key, _longer(ttl)) for key in keys]
-        return all(call_each(self._client, WINDOW, self._map.set_ttl, arguments, timeout=timeout))
+        arguments = [(key, _add_margin(ttl)) for key in keys]
+        return all(call_each(self._client, CONCURRENT_PARTS, self._map.set_ttl, arguments, timeout=timeout))
 
-    def _rename(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
+    def _mark_used(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
         """Renames the value's note from ``new/`` to ``used/``. Returns False if another process has already
         done so."""
         id, note = _id(reference), {"owner": owner}
-        steps = step(self._map.remove, f"new/{id}"), step(self._map.put, f"used/{id}", note, ttl=_longer(ttl))
+        steps = (
+            step(self._map.remove, f"new/{id}"),
+            step(self._map.put, f"used/{id}", note, ttl=_add_margin(ttl)),
+        )
         try:
             self._client.transact(*steps, timeout=timeout)
         except NotApplied:
@@ -152,8 +162,8 @@ class Parts:
 
     def read(self, reference: bytes, *, timeout: float | None) -> Any:
         """Returns the value, or None if it is gone."""
-        keys = [(key,) for key in _keys(reference)]
-        parts: list[Any] = call_each(self._client, WINDOW, self._map.get, keys, timeout=timeout)
+        keys = [(key,) for key in _part_keys(reference)]
+        parts: list[Any] = call_each(self._client, CONCURRENT_PARTS, self._map.get, keys, timeout=timeout)
         if None in parts:
             return None
         data = b"".join([parts[0][1:], *parts[1:]])
@@ -162,20 +172,22 @@ class Parts:
     def renew(self, reference: object, ttl: float | None, *, timeout: float | None) -> None:
         """Sets the time to live of a large value's parts. Does nothing if the argument is not a reference."""
         if is_reference(reference):
-            self._set_ttl([f"used/{_id(reference)}", *_keys(reference)], ttl, timeout)
+            self._set_ttl([f"used/{_id(reference)}", *_part_keys(reference)], ttl, timeout)
 
     def discard(self, reference: object, *, timeout: float | None) -> None:
         """Removes a large value's parts. Does nothing if the argument is not a reference. A ``new/`` note
         stays, because its writer still has to rename it."""
         if is_reference(reference):
-            call_each(self._client, WINDOW, self._map.remove, zip(_keys(reference)), timeout=timeout)
+            call_each(
+                self._client, CONCURRENT_PARTS, self._map.remove, zip(_part_keys(reference)), timeout=timeout
+            )
             self._map.remove(f"used/{_id(reference)}", timeout=timeout)
 
     # --- Parts without an owner -----------------------------------------------------------------------
 
-    def _notes(self, state: str, timeout: float | None) -> list[tuple[bytes, Any]]:
-        found = self._map.prefix(f"{state}/", timeout=timeout)
-        return [(_MARK + str(key).partition("/")[2].encode(), note) for key, note in found]
+    def _list_notes(self, state: str, timeout: float | None) -> list[tuple[bytes, Any]]:
+        entries = self._map.prefix(f"{state}/", timeout=timeout)
+        return [(_REFERENCE_PREFIX + str(key).partition("/")[2].encode(), note) for key, note in entries]
 
     def _is_used(self, reference: bytes, owner: Owner, timeout: float | None) -> bool:
         """Whether the owning entry or message still holds the reference. If ``owner`` names a queue but no
@@ -196,7 +208,7 @@ class Parts:
         """Checks the owners that ``is_suspect`` selects, and removes the parts of values that they no longer
         refer to."""
         try:
-            notes = self._notes("used", timeout)
+            notes = self._list_notes("used", timeout)
         # A user who stores no large values needs no permission for the map of parts.
         except PermissionDenied:
             return
@@ -210,10 +222,10 @@ class Parts:
         if not any(notes.count(prefix=prefix, timeout=timeout) for prefix in ("new/", "used/")):
             return
         if notes.put_if_absent("sweeping", None, ttl=chores.PAUSE_S / 2, timeout=timeout):
-            for reference, note in self._notes("new", timeout):
-                if time.time() - note["at"] > NEW_S:
+            for reference, note in self._list_notes("new", timeout):
+                if time.time() - note["at"] > OWNER_WRITE_LIMIT_S:
                     self._is_used(reference, note["owner"], timeout)
-                    self._rename(reference, note["owner"], None, timeout)
+                    self._mark_used(reference, note["owner"], None, timeout)
             self.discard_unused(bool, timeout=timeout)
 
 
@@ -231,7 +243,7 @@ class LargeMap:
         self.map: Final = client.map(name)
         self.parts: Final = parts_of(client, f"{name}/parts")
 
-    def stored(
+    def prepare_value(
         self, key: Any, value: Any, ttl: float | None, *, timeout: float | None
     ) -> AbstractContextManager[Any]:
         """Yields what the block should put under ``key``: the value itself, or a reference if it is large;
@@ -239,36 +251,39 @@ class LargeMap:
         self.parts.sweeper.start()
         if not is_large(value):
             return nullcontext(value)
-        return self.parts.stored(value, {"map": self.map.name, "key": key}, ttl, timeout=timeout)
+        return self.parts.store_for_owner(value, {"map": self.map.name, "key": key}, ttl, timeout=timeout)
 
-    def whole(self, key: Any, found: Any, *, timeout: float | None) -> Any:
+    def resolve(self, key: Any, found: Any, *, timeout: float | None) -> Any:
         """Returns the full value for ``found``, the raw value read under ``key``, which may be a reference to
         parts. Returns None if the value is gone."""
         while is_reference(found):
             if (value := self.parts.read(found, timeout=timeout)) is not None:
                 return value
-            before, found = found, self.map.get(key, timeout=timeout)  # The entry may have been replaced.
-            if found == before:
+            old_reference, found = (
+                found,
+                self.map.get(key, timeout=timeout),
+            )  # The entry may have been replaced.
+            if found == old_reference:
                 return None
         return found
 
     def get(self, key: Any, *, timeout: float | None) -> Any:
         """Returns the value, or None."""
-        return self.whole(key, self.map.get(key, timeout=timeout), timeout=timeout)
+        return self.resolve(key, self.map.get(key, timeout=timeout), timeout=timeout)
 
     def get_many(self, keys: Collection[Any], *, timeout: float | None) -> dict[Any, Any]:
         """Returns the values of those keys that have one."""
-        return self.all_whole(self.map.get_many(keys, timeout=timeout), timeout=timeout)
+        return self.resolve_all(self.map.get_many(keys, timeout=timeout), timeout=timeout)
 
-    def all_whole(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
+    def resolve_all(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
         """Returns the full value for each raw value in ``found``, reading the parts of those that are
         references. Leaves out the values that are gone."""
-        values = {key: self.whole(key, one, timeout=timeout) for key, one in found.items()}
+        values = {key: self.resolve(key, one, timeout=timeout) for key, one in found.items()}
         return {key: value for key, value in values.items() if value is not None}
 
     def put(self, key: Any, value: Any, *, ttl: float | None, timeout: float | None) -> None:
         """Sets an entry."""
-        with self.stored(key, value, ttl, timeout=timeout) as stored:
+        with self.prepare_value(key, value, ttl, timeout=timeout) as stored:
             previous = self.map.get_and_put(key, stored, ttl=ttl, timeout=timeout)
         self.parts.discard(previous and previous.value, timeout=timeout)
 

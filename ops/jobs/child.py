@@ -12,8 +12,8 @@ import trio
 
 from quorate.ops.cli.exits import NO_COMMAND, NO_EXECUTION, Failure, notice
 from quorate.ops.cli.signals import name_of
-from quorate.ops.jobs.front import STOPS, Front, Order
-from quorate.ops.jobs.processes import descendants, end_with_parent, reap, stopping
+from quorate.ops.jobs.front import STOP_SIGNALS, ForwardedSignal, Front
+from quorate.ops.jobs.processes import end_with_parent, find_descendants, reap, terminate_processes
 
 GRACE_S: Final = 5.0
 """Seconds between SIGTERM and SIGKILL when the command is stopped."""
@@ -31,7 +31,7 @@ class Child:
         self._process: Final = process
         self._front: Final = front
         self._target: Final = process.pid if front.has_terminal else -process.pid
-        self._known: Final = {self._target}
+        self._known_pids: Final = {self._target}
         self.code: int | None = None
         """The exit code after the command has ended by itself, or 128 plus the signal that killed it."""
         self.is_killed = False
@@ -71,31 +71,31 @@ class Child:
         ``tell_stuck`` with a description of any processes that cannot be stopped.
         """
         try:
-            with trio.open_signal_receiver(signal.SIGCHLD) as ended:
+            with trio.open_signal_receiver(signal.SIGCHLD) as sigchld_signals:
                 while (code := self._poll(follow_stops=self._front.has_terminal)) is None:
-                    await anext(ended)
+                    await anext(sigchld_signals)
             self.code, self.is_killed = (code, False) if code >= 0 else (128 - code, True)
         finally:
             with trio.CancelScope(shield=True):
-                for pause_s in stopping(self._living, grace_s, tell_stuck):
+                for pause_s in terminate_processes(self._find_live_pids, grace_s, tell_stuck):
                     await trio.sleep(pause_s)
         return self.code
 
-    def pass_on(self, order: Order) -> None:
+    def forward_signal(self, forwarded: ForwardedSignal) -> None:
         """Forwards a signal from the front process to the command, unless the terminal has already sent it to
         both."""
-        if self._front.has_terminal and order.by_terminal:
-            if order.number in STOPS:
-                self._front.undo_stop(order.number)
+        if self._front.has_terminal and forwarded.by_terminal:
+            if forwarded.number in STOP_SIGNALS:
+                self._front.undo_stop(forwarded.number)
             return
         if self._front.has_terminal and self._process.returncode is not None:
             return
         try:
-            os.kill(self._target, order.number)
+            os.kill(self._target, forwarded.number)
         except ProcessLookupError:
             return  # The command has ended.
         except PermissionError:
-            name = name_of(order.number)
+            name = name_of(forwarded.number)
             notice(f"cannot pass on {name}: the command runs as another user, and keeps running")
 
     def _poll(self, *, follow_stops: bool = False) -> int | None:
@@ -112,7 +112,7 @@ class Child:
                 self._process.returncode = os.waitstatus_to_exitcode(status)
         return self._process.returncode
 
-    def _living(self) -> set[int]:
+    def _find_live_pids(self) -> set[int]:
         if self._poll() is None:
-            return {self._process.pid, *descendants(os.getsid(0), self._known)}
-        return descendants(os.getsid(0), self._known)
+            return {self._process.pid, *find_descendants(os.getsid(0), self._known_pids)}
+        return find_descendants(os.getsid(0), self._known_pids)

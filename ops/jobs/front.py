@@ -25,10 +25,16 @@ from typing import Final, NamedTuple, NoReturn
 import trio
 
 from quorate.ops.cli.exits import FAILED, LOST, notice, report
-from quorate.ops.cli.signals import describe_exit, keep_exit_codes, not_ignored
-from quorate.ops.jobs.processes import adopt_orphans, descendants, has_job_control, reap, stopping
+from quorate.ops.cli.signals import describe_exit, exclude_ignored, keep_exit_codes
+from quorate.ops.jobs.processes import (
+    adopt_orphans,
+    find_descendants,
+    has_job_control,
+    reap,
+    terminate_processes,
+)
 
-_NOT_PASSED_ON: Final = {
+_NOT_FORWARDED: Final = {
     signal.SIGKILL,
     signal.SIGSTOP,
     signal.SIGCHLD,
@@ -46,15 +52,15 @@ _NOT_PASSED_ON: Final = {
 }
 _TERMINAL_BIT: Final = 128
 """Added to a signal's number if the terminal sent it."""
-STOPS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
-_TO_GROUP: Final = (*STOPS, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
+STOP_SIGNALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
+_TERMINAL_SIGNALS: Final = (*STOP_SIGNALS, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 """Signals that a terminal sends to its whole foreground group."""
 _IGNORED_BY_DEFAULT: Final = {signal.SIGCHLD, signal.SIGCONT, signal.SIGWINCH}
 """Signals that POSIX lets a system discard unless they have a handler, even while they are blocked."""
 _TARGET: Final = Struct("i")
 
 
-class Order(NamedTuple):
+class ForwardedSignal(NamedTuple):
     """A signal that the front process received and forwards to the holder process."""
 
     number: int
@@ -82,12 +88,12 @@ class Front:
         the front find that out by itself."""
         _TARGET.pack_into(self.announced, 0, target)
 
-    async def follow(self) -> AsyncIterator[Order]:
+    async def receive_signals(self) -> AsyncIterator[ForwardedSignal]:
         """Yields the signals that the front process forwards, until it exits."""
         async with trio.lowlevel.FdStream(self.orders) as stream:
             async for chunk in stream:
                 for byte in chunk:
-                    yield Order(byte % _TERMINAL_BIT, byte >= _TERMINAL_BIT)
+                    yield ForwardedSignal(byte % _TERMINAL_BIT, byte >= _TERMINAL_BIT)
 
     def stop(self) -> bool:
         """Stops the front process, so that the shell shows its prompt. Returns False, without stopping it, if
@@ -125,28 +131,28 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     If the holder is killed, its command gets TERM, and KILL after ``grace_s``. ``held`` is for messages, such
     as "the lock x".
     """
-    terminal = has_terminal()
-    passed_on = not_ignored(signal.valid_signals() - _NOT_PASSED_ON)
-    waited = {*passed_on, signal.SIGCHLD}
+    is_on_terminal = has_terminal()
+    forwarded_signals = exclude_ignored(signal.valid_signals() - _NOT_FORWARDED)
+    awaited_signals = {*forwarded_signals, signal.SIGCHLD}
     keep_exit_codes()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, waited)
-    for number in waited & _IGNORED_BY_DEFAULT:
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, awaited_signals)
+    for number in awaited_signals & _IGNORED_BY_DEFAULT:
         signal.signal(number, lambda *_: None)
     adopt_orphans()
-    reading, writing = os.pipe()
+    read_fd, write_fd = os.pipe()
     sys.stdout.flush()
     sys.stderr.flush()
     front = Front(
-        os.getpid(), os.getpgid(0), terminal, mask, orders=reading, announced=mmap(-1, _TARGET.size)
+        os.getpid(), os.getpgid(0), is_on_terminal, mask, orders=read_fd, announced=mmap(-1, _TARGET.size)
     )
     holder = os.fork()
     if holder == 0:
-        os.close(writing)
+        os.close(write_fd)
         _become_holder(hold, front)
-    os.close(reading)
-    code = _pass_on(holder, waited, writing)
+    os.close(read_fd)
+    code = _forward_signals(holder, awaited_signals, write_fd)
     if code < 0:
-        session = os.getsid(0) if terminal else holder
+        session = os.getsid(0) if is_on_terminal else holder
         _stop_command(session, set(_TARGET.unpack(front.announced)) - {0}, grace_s)
         notice(f"lost {held}: the process that held it {describe_exit(code)}; the command has ended")
         return LOST
@@ -162,7 +168,7 @@ def _become_holder(hold: Callable[[Front], int], front: Front) -> NoReturn:
         else:
             os.setsid()
         adopt_orphans()
-        signal.pthread_sigmask(signal.SIG_BLOCK, STOPS)
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})
         code = hold(front)
         sys.stdout.flush()
@@ -172,15 +178,15 @@ def _become_holder(hold: Callable[[Front], int], front: Front) -> NoReturn:
         os._exit(code)
 
 
-def _pass_on(holder: int, waited: set[signal.Signals], orders: int) -> int:
+def _forward_signals(holder: int, awaited_signals: set[signal.Signals], pipe_fd: int) -> int:
     """Forwards signals to the holder process until it exits. Returns its exit code, or the negative number of
     the signal that killed it. If Ctrl-C ended the command, SIGINT ends this process, too."""
     interrupted = False
     while True:
-        number, by_terminal = _next_signal(waited)
+        number, by_terminal = _next_signal(awaited_signals)
         if number == signal.SIGCHLD:
             if (status := reap().get(holder)) is not None:
-                os.close(orders)
+                os.close(pipe_fd)
                 code = os.waitstatus_to_exitcode(status)
                 if interrupted and code == 128 + signal.SIGINT:
                     _end_by_interrupt()
@@ -188,7 +194,7 @@ def _pass_on(holder: int, waited: set[signal.Signals], orders: int) -> int:
         else:
             interrupted = interrupted or (by_terminal and number == signal.SIGINT)
             with suppress(BrokenPipeError):  # The holder has ended; SIGCHLD follows.
-                os.write(orders, bytes([number + _TERMINAL_BIT * by_terminal]))
+                os.write(pipe_fd, bytes([number + _TERMINAL_BIT * by_terminal]))
 
 
 def _end_by_interrupt() -> None:
@@ -199,19 +205,21 @@ def _end_by_interrupt() -> None:
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
 
 
-def _next_signal(waited: set[signal.Signals]) -> tuple[int, bool]:
+def _next_signal(awaited_signals: set[signal.Signals]) -> tuple[int, bool]:
     """Waits for a signal. Returns its number, and whether the terminal sent it to the whole process group."""
     if sys.platform == "linux":
-        received = signal.sigwaitinfo(waited)
-        return received.si_signo, received.si_code > 0 and received.si_signo in _TO_GROUP
-    number = signal.sigwait(waited)
-    return number, number in _TO_GROUP
+        received = signal.sigwaitinfo(awaited_signals)
+        return received.si_signo, received.si_code > 0 and received.si_signo in _TERMINAL_SIGNALS
+    number = signal.sigwait(awaited_signals)
+    return number, number in _TERMINAL_SIGNALS
 
 
-def _stop_command(session: int, known: set[int], grace_s: float) -> None:
+def _stop_command(session: int, known_pids: set[int], grace_s: float) -> None:
     def find() -> set[int]:
         reap()
-        return descendants(session, known) - {os.getpid()}
+        return find_descendants(session, known_pids) - {os.getpid()}
 
-    for pause_s in stopping(find, grace_s, lambda which: notice(f"cannot stop {which}")):
+    for pause_s in terminate_processes(
+        find, grace_s, lambda description: notice(f"cannot stop {description}")
+    ):
         sleep(pause_s)

@@ -13,13 +13,13 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import one_line
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 
 _SET_PARENT_DEATH_SIGNAL: Final = 1
 _SET_CHILD_SUBREAPER: Final = 36
 _PAUSE_S: Final = 0.01
 _PAUSE_MAX_S: Final = 0.25
-_KILLED_S: Final = 1.0
+_KILL_WAIT_S: Final = 1.0
 """A process that still exists this many seconds after SIGKILL counts as unstoppable: it is blocked on disk or
 network I/O."""
 
@@ -44,49 +44,51 @@ def reap(flags: int = 0) -> dict[int, int]:
     ``waitpid`` add the children that have stopped or continued."""
     statuses: dict[int, int] = {}
     with suppress(ChildProcessError):
-        while (changed := os.waitpid(-1, os.WNOHANG | flags))[0]:
-            statuses[changed[0]] = changed[1]
+        while (pid_and_status := os.waitpid(-1, os.WNOHANG | flags))[0]:
+            statuses[pid_and_status[0]] = pid_and_status[1]
     return statuses
 
 
-def descendants(session: int, known: set[int]) -> set[int]:
+def find_descendants(session: int, known_pids: set[int]) -> set[int]:
     """Returns the pids of this process's running descendants in ``session``. Daemons are not among them: they
     have their own session.
 
-    Only Linux lets a process adopt orphans. Elsewhere the search begins at ``known``: process ids, and
-    negative ids of process groups. It adds its results to ``known``, to find them again as orphans.
+    Only Linux lets a process adopt orphans. Elsewhere the search begins at ``known_pids``: process ids, and
+    negative ids of process groups. It adds its results to ``known_pids``, to find them again as orphans.
 
-    Without a usable list of processes, returns those of ``known`` that exist.
+    Without a usable list of processes, returns those of ``known_pids`` that exist.
     """
     with suppress(OSError, subprocess.CalledProcessError):
         if sys.platform != "linux":
-            return _from_ps(session, known)
+            return _descendants_from_ps(session, known_pids)
         if os.readlink("/proc/self") == str(os.getpid()):
-            return _from_proc(session)
-    return {target for target in known if _exists(target)}
+            return _descendants_from_proc(session)
+    return {target for target in known_pids if _exists(target)}
 
 
-def _from_ps(session: int, known: set[int]) -> set[int]:
-    links: dict[int, set[int]] = {}
+def _descendants_from_ps(session: int, known_pids: set[int]) -> set[int]:
+    parent_and_group: dict[int, set[int]] = {}
     for line in subprocess.check_output(["/bin/ps", "-A", "-o", "pid,ppid,pgid,stat"]).splitlines()[1:]:
         pid, parent, group, state = line.split()
         with suppress(ProcessLookupError, PermissionError):  # Exited, or in another session.
             if not state.startswith(b"Z") and os.getsid(int(pid)) == session:
-                links[int(pid)] = {int(parent), -int(group)}
-    while added := {pid for pid in links.keys() - known if links[pid] & known}:
-        known |= added
-    return links.keys() & known
+                parent_and_group[int(pid)] = {int(parent), -int(group)}
+    while new_pids := {
+        pid for pid in parent_and_group.keys() - known_pids if parent_and_group[pid] & known_pids
+    }:
+        known_pids |= new_pids
+    return parent_and_group.keys() & known_pids
 
 
-def _from_proc(session: int) -> set[int]:
+def _descendants_from_proc(session: int) -> set[int]:
     if hasattr(os, "waitid"):
         try:
             os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         except ChildProcessError:
             return set()  # This process adopts orphans, so without a child it has no descendants.
-    processes = {int(name): _look_up(int(name)) for name in os.listdir("/proc") if name.isdigit()}
+    processes = {int(name): _read_proc_stat(int(name)) for name in os.listdir("/proc") if name.isdigit()}
 
-    def descends(process: _Process | None) -> bool:
+    def is_descendant(process: _Process | None) -> bool:
         while process is not None and process.parent != os.getpid():
             process = processes.get(process.parent)
         return process is not None
@@ -94,7 +96,7 @@ def _from_proc(session: int) -> set[int]:
     return {
         pid
         for pid, process in processes.items()
-        if process is not None and process.runs and process.session == session and descends(process)
+        if process is not None and process.runs and process.session == session and is_descendant(process)
     }
 
 
@@ -103,13 +105,13 @@ def has_job_control(pid: int) -> bool:
     group. Otherwise Ctrl-Z must not stop anything."""
     if sys.platform != "linux":
         return True
-    process = first = _look_up(pid)
+    process = first = _read_proc_stat(pid)
     while process is not None and first is not None:
         if process.session != first.session:
             return False
         if process.group != first.group:
             return True
-        process = _look_up(process.parent)
+        process = _read_proc_stat(process.parent)
     return False
 
 
@@ -120,7 +122,7 @@ class _Process(NamedTuple):
     session: int
 
 
-def _look_up(pid: int) -> _Process | None:
+def _read_proc_stat(pid: int) -> _Process | None:
     """A process's entry in /proc, or None if it has ended."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
@@ -140,31 +142,33 @@ def _exists(target: int) -> bool:
     return True
 
 
-def stopping(find: Callable[[], set[int]], grace_s: float, report: Callable[[str], None]) -> Iterator[float]:
+def terminate_processes(
+    find: Callable[[], set[int]], grace_s: float, report: Callable[[str], None]
+) -> Iterator[float]:
     """Sends TERM to the processes that ``find`` returns, and KILL to those it returns after ``grace_s``.
 
     Yields the time to pause before the next check, until no process is left. Calls ``report`` once about
     processes that cannot be stopped, with the reason.
     """
-    pauses = Pauses(_PAUSE_S, _PAUSE_MAX_S)
+    pauses = RetryDelays(_PAUSE_S, _PAUSE_MAX_S)
     kill_at = time.monotonic() + grace_s
     has_reported = False
     # TERM is sent only once, so that processes started by a cleanup handler can finish.
-    refused = _send(find(), signal.SIGTERM, signal.SIGCONT)
-    while left := find():
+    failures = _send_signals(find(), signal.SIGTERM, signal.SIGCONT)
+    while remaining_pids := find():
         if time.monotonic() >= kill_at:
-            refused = _send(left, signal.SIGKILL)
-            if not refused and time.monotonic() >= kill_at + _KILLED_S:
-                refused = dict.fromkeys(left, "it does not end after KILL")
-        if refused and not has_reported:
+            failures = _send_signals(remaining_pids, signal.SIGKILL)
+            if not failures and time.monotonic() >= kill_at + _KILL_WAIT_S:
+                failures = dict.fromkeys(remaining_pids, "it does not end after KILL")
+        if failures and not has_reported:
             has_reported = True
-            report(", ".join(f"process {abs(pid)}: {reason}" for pid, reason in sorted(refused.items())))
+            report(", ".join(f"process {abs(pid)}: {reason}" for pid, reason in sorted(failures.items())))
         yield pauses.next_s()
 
 
-def _send(targets: set[int], *numbers: signal.Signals) -> dict[int, str]:
+def _send_signals(targets: set[int], *numbers: signal.Signals) -> dict[int, str]:
     """Sends signals to ``targets``. Returns the reason for each target that could not be signalled."""
-    refused: dict[int, str] = {}
+    failures: dict[int, str] = {}
     for target in targets:
         try:
             for number in numbers:
@@ -172,5 +176,5 @@ def _send(targets: set[int], *numbers: signal.Signals) -> dict[int, str]:
         except ProcessLookupError:
             continue
         except PermissionError as error:
-            refused[target] = one_line(error)
-    return refused
+            failures[target] = one_line(error)
+    return failures

@@ -5,26 +5,26 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from quorate.ops.kubernetes.api import Api, ApiError, Object, path_of
-from quorate.ops.kubernetes.claims import protection, requested_bytes
-from quorate.ops.kubernetes.clusters import Clusters
+from quorate.ops.kubernetes.claims import no_prune_patch, requested_bytes
+from quorate.ops.kubernetes.clusters import ClusterReconciler
 from quorate.ops.kubernetes.objects import CLIENT_LABEL, VERSION, path_to
-from quorate.ops.kubernetes.outcomes import LOOK_S, SOON_S, Condition, Outcome
+from quorate.ops.kubernetes.outcomes import IN_PROGRESS_RESYNC_S, RESYNC_S, Condition, Outcome
 from quorate.ops.kubernetes.ownership import (
     MANAGED_BY,
     Conflict,
     adopt,
-    apply_own,
+    apply_owned,
     belongs_to,
-    change,
     check_service,
-    find_own,
+    find_owned,
     is_adopted,
     labels_of,
+    patch_if_unchanged,
 )
 from quorate.ops.kubernetes.schedules import has_missed_a_day
 
 
-async def look_at_backup(api: Api, clusters: Clusters, resource: Object) -> Outcome:
+async def reconcile_backup(api: Api, clusters: ClusterReconciler, resource: Object) -> Outcome:
     """Creates the volume claim and the job of a ``Backup``, and returns the job's state. Idempotent."""
     if resource["metadata"].get("deletionTimestamp"):
         # Kubernetes deletes the job; the saved backups stay.
@@ -33,38 +33,38 @@ async def look_at_backup(api: Api, clusters: Clusters, resource: Object) -> Outc
     cluster = await api.find(path_of(VERSION, "clusters", namespace, name))
     if cluster is None:
         return Outcome([Condition("Saved", False, "NoCluster", f"there is no cluster {name}")])
-    claim, job = clusters.objects(cluster).backup(resource)
+    claim, job = clusters.objects(cluster).backup_objects(resource)
     await check_service(api, cluster)
-    found = await find_own(api, resource, path_to(job))
+    live_job = await find_owned(api, resource, path_to(job))
     existing_claim = await api.find(path_to(claim))
     if existing_claim is None:
-        await apply_own(api, resource, claim)
-    elif found is None and not belongs_to(existing_claim, resource):  # An existing job keeps its claim.
+        await apply_owned(api, resource, claim)
+    elif live_job is None and not belongs_to(existing_claim, resource):  # An existing job keeps its claim.
         raise Conflict(existing_claim, resource, f"label the claim {MANAGED_BY}=quorate to save there")
-    if found is None or job["kind"] == "CronJob":
-        found = await apply_own(api, resource, job)
-    elif found["metadata"].get("ownerReferences") and not is_adopted(found, resource):
-        waiting = "Kubernetes is still deleting the job of an earlier Backup of this name"
-        return Outcome([Condition("Saved", False, "Running", waiting)], {}, SOON_S)
+    if live_job is None or job["kind"] == "CronJob":
+        live_job = await apply_owned(api, resource, job)
+    elif live_job["metadata"].get("ownerReferences") and not is_adopted(live_job, resource):
+        message = "Kubernetes is still deleting the job of an earlier Backup of this name"
+        return Outcome([Condition("Saved", False, "Running", message)], {}, IN_PROGRESS_RESYNC_S)
     else:  # A job's pod template is immutable, so only adopt the job.
-        found = await adopt(api, resource, found)
-    outcome = await _outcome(api, found, claim["metadata"]["name"])
+        live_job = await adopt(api, resource, live_job)
+    outcome = await _job_outcome(api, live_job, claim["metadata"]["name"])
     if existing_claim is None or not belongs_to(existing_claim, resource):
         return outcome
     problems = await _update_claim(api, existing_claim, claim)
     return Outcome([*outcome.conditions, *problems], outcome.fields, outcome.again_s)
 
 
-async def _update_claim(api: Api, claim: Object, wanted: Object) -> list[Condition]:
+async def _update_claim(api: Api, claim: Object, desired: Object) -> list[Condition]:
     """Protects and enlarges a claim that the controller has created. Returns a condition if Kubernetes
     refuses the size."""
     if labels_of(claim).get("app.kubernetes.io/name") != "quorate":
         return []  # An administrator created this claim.
-    if changes := protection(claim):
-        claim = await change(api, claim, changes)
-    if requested_bytes(wanted) > requested_bytes(claim):
+    if changes := no_prune_patch(claim):
+        claim = await patch_if_unchanged(api, claim, changes)
+    if requested_bytes(desired) > requested_bytes(claim):
         try:
-            await change(api, claim, {"spec": {"resources": wanted["spec"]["resources"]}})
+            await patch_if_unchanged(api, claim, {"spec": {"resources": desired["spec"]["resources"]}})
         except ApiError as error:
             if error.reason not in ("Forbidden", "Invalid"):
                 raise
@@ -76,25 +76,31 @@ async def _update_claim(api: Api, claim: Object, wanted: Object) -> list[Conditi
     return []
 
 
-async def _outcome(api: Api, found: Object, claim_name: str) -> Outcome:
+async def _job_outcome(api: Api, job: Object, claim_name: str) -> Outcome:
     """Returns the ``Backup`` status that follows from the state of its Job or CronJob."""
-    status = found.get("status") or {}
+    status = job.get("status") or {}
     fields = {"claimName": claim_name}
-    if found["kind"] == "CronJob":
-        if last := status.get("lastSuccessfulTime"):
-            fields["lastSavedTime"] = last
-        return Outcome([await _scheduled_condition(api, found)], fields)
-    ended = _true_conditions(found)
-    if "Failed" in ended:
-        message = ended["Failed"].get("message") or ""
-        return Outcome([Condition("Saved", False, "Failed", message)], fields, LOOK_S)
-    if status.get("succeeded") or "Complete" in ended:
+    if job["kind"] == "CronJob":
+        if last_saved_at := status.get("lastSuccessfulTime"):
+            fields["lastSavedTime"] = last_saved_at
+        return Outcome([await _scheduled_condition(api, job)], fields)
+    true_conditions = _true_conditions(job)
+    if "Failed" in true_conditions:
+        message = true_conditions["Failed"].get("message") or ""
+        return Outcome([Condition("Saved", False, "Failed", message)], fields, RESYNC_S)
+    if status.get("succeeded") or "Complete" in true_conditions:
         # Kubernetes counts the succeeded pod first, and sets the completion time only after it has cleaned
         # up.
-        at = status.get("completionTime") or ended.get("Complete", {}).get("lastTransitionTime")
-        saved = [Condition("Saved", True, "Complete")]
-        return Outcome(saved, {**fields, "lastSavedTime": at}) if at else Outcome(saved, fields, SOON_S)
-    return Outcome([Condition("Saved", False, "Running")], fields, SOON_S)
+        completed_at = status.get("completionTime") or true_conditions.get("Complete", {}).get(
+            "lastTransitionTime"
+        )
+        conditions = [Condition("Saved", True, "Complete")]
+        return (
+            Outcome(conditions, {**fields, "lastSavedTime": completed_at})
+            if completed_at
+            else Outcome(conditions, fields, IN_PROGRESS_RESYNC_S)
+        )
+    return Outcome([Condition("Saved", False, "Running")], fields, IN_PROGRESS_RESYNC_S)
 
 
 async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
@@ -102,20 +108,24 @@ async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
     and new jobs still start on schedule."""
     metadata, spec, status = cron_job["metadata"], cron_job["spec"], cron_job.get("status") or {}
     # Kubernetes writes all times in UTC and in one format, so they compare as text.
-    saved, scheduled = status.get("lastSuccessfulTime") or "", status.get("lastScheduleTime") or ""
-    last = f"the last backup was saved at {saved}" if saved else "no backup has been saved"
-    details = f"{last}; see `kubectl describe cronjob {metadata['name']}`"
+    saved_at, scheduled_at = status.get("lastSuccessfulTime") or "", status.get("lastScheduleTime") or ""
+    last_saved_text = f"the last backup was saved at {saved_at}" if saved_at else "no backup has been saved"
+    details = f"{last_saved_text}; see `kubectl describe cronjob {metadata['name']}`"
     if spec.get("suspend"):
         return Condition("Saved", False, "Suspended", f"the CronJob is suspended; {details}")
-    if scheduled > saved:
-        if failed := await _latest_failure(api, cron_job, saved):
-            return Condition("Saved", False, "Failed", f"{failed}; {last}; see `kubectl describe job`")
+    if scheduled_at > saved_at:
+        if failure := await _latest_failure(api, cron_job, saved_at):
+            return Condition(
+                "Saved", False, "Failed", f"{failure}; {last_saved_text}; see `kubectl describe job`"
+            )
         if not status.get("active"):
-            return Condition("Saved", False, "Failed", f"the job of {scheduled} did not succeed; {details}")
-    since = datetime.fromisoformat(saved or metadata["creationTimestamp"])
+            return Condition(
+                "Saved", False, "Failed", f"the job of {scheduled_at} did not succeed; {details}"
+            )
+    since = datetime.fromisoformat(saved_at or metadata["creationTimestamp"])
     if has_missed_a_day(spec["schedule"], since, datetime.now(UTC)):
         return Condition("Saved", False, "Overdue", f"a scheduled backup is missing; {details}")
-    return Condition("Saved", bool(saved), "Scheduled")
+    return Condition("Saved", bool(saved_at), "Scheduled")
 
 
 async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
@@ -123,12 +133,12 @@ async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
     # Filter by label, since all the jobs of the namespace might not fit in memory. Kubernetes gives a job the
     # labels of its pod.
     path = path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"])
-    listed = await api.request("GET", f"{path}?labelSelector={CLIENT_LABEL}=true")
-    jobs = [job for job in listed.get("items") or () if is_adopted(job, cron_job)]
+    job_list = await api.request("GET", f"{path}?labelSelector={CLIENT_LABEL}=true")
+    jobs = [job for job in job_list.get("items") or () if is_adopted(job, cron_job)]
     for job in sorted(jobs, key=lambda job: job["metadata"]["creationTimestamp"], reverse=True):
-        failed = _true_conditions(job).get("Failed")
-        if failed and job["metadata"]["creationTimestamp"] >= since:
-            return f"the job {job['metadata']['name']} failed ({failed.get('reason', 'no reason given')})"
+        failed_condition = _true_conditions(job).get("Failed")
+        if failed_condition and job["metadata"]["creationTimestamp"] >= since:
+            return f"the job {job['metadata']['name']} failed ({failed_condition.get('reason', 'no reason given')})"
     return ""
 
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.ops.kubernetes.api import Object
 
-NEVER_PRUNED: Final = {
+NO_PRUNE_ANNOTATIONS: Final = {
     "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
     "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
 }
@@ -24,15 +24,15 @@ _UNITS: Final = {
 }
 
 
-def protection(claim: Object) -> Object:
-    """Returns the patch that adds :data:`NEVER_PRUNED` to a claim's annotations, or an empty dict if the
-    claim already has all of them."""
-    present, changed = claim["metadata"].get("annotations") or {}, {}
-    for key, wanted in NEVER_PRUNED.items():
-        options = present[key].split(",") if present.get(key) else []
-        if missing := [option for option in wanted.split(",") if option not in options]:
-            changed[key] = ",".join([*options, *missing])
-    return {"metadata": {"annotations": changed}} if changed else {}
+def no_prune_patch(claim: Object) -> Object:
+    """Returns the patch that adds :data:`NO_PRUNE_ANNOTATIONS` to a claim's annotations, or an empty dict if
+    the claim already has all of them."""
+    annotations, updates = claim["metadata"].get("annotations") or {}, {}
+    for key, required in NO_PRUNE_ANNOTATIONS.items():
+        options = annotations[key].split(",") if annotations.get(key) else []
+        if missing := [option for option in required.split(",") if option not in options]:
+            updates[key] = ",".join([*options, *missing])
+    return {"metadata": {"annotations": updates}} if updates else {}
 
 
 def requested_bytes(claim: Object) -> Decimal:

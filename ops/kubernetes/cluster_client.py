@@ -16,45 +16,45 @@ from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import host_of_node
 
-ANSWER_S: Final = 15.0
+ANSWER_TIMEOUT_S: Final = 15.0
 """Seconds to wait for a node to answer."""
 PAUSE_S: Final = 1.0
 
 
 @asynccontextmanager
-async def reached(addresses: Sequence[str], tls: Tls | None) -> AsyncIterator[Client]:
+async def connect_to_cluster(addresses: Sequence[str], tls: Tls | None) -> AsyncIterator[Client]:
     """Yields a client that is connected to a node. Raises Failure if no node answers, or ``tls`` cannot be
     used."""
     with reported_as(Failure, CertificateError):
         credentials = None if tls is None else Credentials(tls)
     async with attach(addresses, credentials=credentials) as client:
-        with trio.move_on_after(ANSWER_S) as limit:
+        with trio.move_on_after(ANSWER_TIMEOUT_S) as limit:
             try:
                 await client.reach()
             except QuorateError as error:
                 raise Failure(str(error), UNAVAILABLE) from None
         if limit.cancelled_caught:
-            raise Failure(f"no node answered within {ANSWER_S:g} s", UNAVAILABLE)
+            raise Failure(f"no node answered within {ANSWER_TIMEOUT_S:g} s", UNAVAILABLE)
         yield client
 
 
-async def insist(
-    addresses: Sequence[str], tls: Tls | None, what: str, step: Callable[[Client], Awaitable[bool]]
+async def retry_until_done(
+    addresses: Sequence[str], tls: Tls | None, error_prefix: str, step: Callable[[Client], Awaitable[bool]]
 ) -> None:
     """Repeats ``step`` until it returns true, reconnecting after errors. Prints each error that differs from
     the previous one, with the given prefix."""
-    reported = ""
+    last_reported = ""
     while True:
         try:
-            async with reached(addresses, tls) as client:
+            async with connect_to_cluster(addresses, tls) as client:
                 while True:
                     if await step(client):
                         return
                     await trio.sleep(PAUSE_S)
         except (Failure, QuorateError) as error:
-            if str(error) != reported:
-                reported = str(error)
-                notice(f"{what}: {reported}")
+            if str(error) != last_reported:
+                last_reported = str(error)
+                notice(f"{error_prefix}: {last_reported}")
         await trio.sleep(PAUSE_S)
 
 
@@ -64,8 +64,8 @@ async def remove_member(client: Client, name: str) -> bool:
     another node is down.
     """
     cluster: Cluster = await administer(client, "cluster")
-    found = {node["name"]: node for node in cluster["nodes"] if host_of_node(node["name"]) == name}
-    if name in found and found[name]["state"] != "leaving":
+    pod_nodes = {node["name"]: node for node in cluster["nodes"] if host_of_node(node["name"]) == name}
+    if name in pod_nodes and pod_nodes[name]["state"] != "leaving":
         # The pod's other nodes leave with it.
-        await administer(client, "member-remove", found[name]["node"], False)
-    return not found
+        await administer(client, "member-remove", pod_nodes[name]["node"], False)
+    return not pod_nodes

@@ -11,35 +11,35 @@ from typing import Final
 
 import trio
 
-from quorate.ops.cli.common import cancel_when_ended
+from quorate.ops.cli.common import cancel_on_signal
 from quorate.ops.cli.exits import DONE, INTERRUPTED, explain
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
-from quorate.ops.kubernetes.backups import look_at_backup
-from quorate.ops.kubernetes.clusters import Clusters
+from quorate.ops.kubernetes.backups import reconcile_backup
+from quorate.ops.kubernetes.clusters import ClusterReconciler
 from quorate.ops.kubernetes.leading import Lease
 from quorate.ops.kubernetes.objects import GROUP, VERSION
-from quorate.ops.kubernetes.outcomes import SOON_S, Condition, Outcome, status_of
+from quorate.ops.kubernetes.outcomes import IN_PROGRESS_RESYNC_S, Condition, Outcome, build_status
 from quorate.ops.kubernetes.ownership import Conflict
-from quorate.ops.kubernetes.primitives import look_at_primitive
-from quorate.ops.kubernetes.watching import Key, Watched, key_of
-from quorate.primitives.backoff import Pauses
+from quorate.ops.kubernetes.primitives import reconcile_primitive
+from quorate.ops.kubernetes.watching import Informer, Key, key_of
+from quorate.primitives.backoff import RetryDelays
 from quorate.router.tls.certificates import Tls
 from quorate.shards.logs import log
 
-Look = Callable[[Object], Awaitable[Outcome]]
+Reconcile = Callable[[Object], Awaitable[Outcome]]
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 60.0
-LASTING_S: Final = 4.0
+REPORT_AFTER_S: Final = 4.0
 """A problem is reported in the resource's status once the retry backoff reaches this many seconds."""
 LEASE: Final = "quorate-controller"
-_OWNED: Final = (("apps/v1", "statefulsets"), ("batch/v1", "jobs"), ("batch/v1", "cronjobs"))
+_OWNED_KINDS: Final = (("apps/v1", "statefulsets"), ("batch/v1", "jobs"), ("batch/v1", "cronjobs"))
 """The kinds of objects whose changes trigger a reconciliation of their owners."""
-_MAIN: Final = {"clusters": "Ready", "primitives": "Ready", "backups": "Saved"}
+_MAIN_CONDITION: Final = {"clusters": "Ready", "primitives": "Ready", "backups": "Saved"}
 """For each kind of resource: the condition that reports its overall health."""
-_MANAGED: Final = "app.kubernetes.io/managed-by=quorate"
+_MANAGED_SELECTOR: Final = "app.kubernetes.io/managed-by=quorate"
 
 
-def service(cluster: Object) -> list[str]:
+def service_addresses(cluster: Object) -> list[str]:
     """Returns the address of a cluster's client service, as a list."""
     metadata = cluster["metadata"]
     return [f"{metadata['name']}.{metadata['namespace']}.svc:7400"]
@@ -56,107 +56,110 @@ class Controller:
         tls: Tls,
         *,
         everywhere: bool = False,
-        addresses: Callable[[Object], Sequence[str]] = service,
+        addresses: Callable[[Object], Sequence[str]] = service_addresses,
     ) -> None:
         """``image``: the default container image. ``tls``: the controller's certificate. ``everywhere``:
         whether to reconcile resources in all namespaces. ``addresses``: returns a cluster's client
         addresses."""
         self._api: Final = api
         self._scope: Final = "" if everywhere else namespace
-        clusters = Clusters(api, namespace, image, tls, addresses)
+        clusters = ClusterReconciler(api, namespace, image, tls, addresses)
         self._removals: Final = clusters.removals
-        self._looks: Final[dict[str, Look]] = {
+        self._reconcilers: Final[dict[str, Reconcile]] = {
             "clusters": clusters.look,
-            "primitives": partial(look_at_primitive, api, clusters),
-            "backups": partial(look_at_backup, api, clusters),
+            "primitives": partial(reconcile_primitive, api, clusters),
+            "backups": partial(reconcile_backup, api, clusters),
         }
         self._kinds: Final = {"Cluster": "clusters", "Primitive": "primitives", "Backup": "backups"}
 
     async def run(self) -> None:
         """Works until cancelled."""
         async with trio.open_nursery() as nursery:
-            kept: dict[tuple[str, Key], trio.Event] = {}
+            wakeups: dict[tuple[str, Key], trio.Event] = {}
             """For each resource: the event that wakes its reconciliation task."""
-            watched: dict[str, Watched] = {}
+            watched: dict[str, Informer] = {}
 
-            def changed(plural: str, item: Object) -> None:
+            def on_resource_changed(plural: str, item: Object) -> None:
                 key = key_of(item)
                 if plural == "clusters":
-                    for (other, its_key), woken in kept.items():
-                        if _cluster_of(watched[other].objects.get(its_key, {})) == key:
-                            woken.set()
+                    for (other_plural, other_key), wakeup in wakeups.items():
+                        if _cluster_of(watched[other_plural].objects.get(other_key, {})) == key:
+                            wakeup.set()
                 elif key not in watched[plural].objects:
                     if plural == "primitives":
                         self._removals.note_deletion(item)
                     cluster = "clusters", _cluster_of(item)
-                    if cluster in kept:
-                        kept[cluster].set()  # A primitive may have to be deleted.
-                if (plural, key) in kept:
-                    kept[plural, key].set()
+                    if cluster in wakeups:
+                        wakeups[cluster].set()  # A primitive may have to be deleted.
+                if (plural, key) in wakeups:
+                    wakeups[plural, key].set()
                 elif key in watched[plural].objects:
-                    kept[plural, key] = trio.Event()
-                    nursery.start_soon(self._keep, plural, key, watched[plural], kept)
+                    wakeups[plural, key] = trio.Event()
+                    nursery.start_soon(self._reconcile_loop, plural, key, watched[plural], wakeups)
 
-            def owned_changed(item: Object) -> None:
+            def on_owned_changed(item: Object) -> None:
                 namespace, _ = key_of(item)
                 for owner in item["metadata"].get("ownerReferences") or ():
                     key = self._kinds.get(owner["kind"], ""), (namespace, owner["name"])
-                    if owner["apiVersion"].startswith(f"{GROUP}/") and key in kept:
-                        kept[key].set()
+                    if owner["apiVersion"].startswith(f"{GROUP}/") and key in wakeups:
+                        wakeups[key].set()
 
-            for plural in self._looks:
+            for plural in self._reconcilers:
                 path = path_of(VERSION, plural, self._scope)
-                watched[plural] = Watched(self._api, path, partial(changed, plural))
-            for one in watched.values():
-                nursery.start_soon(one.run)
-            for version, plural in _OWNED:
+                watched[plural] = Informer(self._api, path, partial(on_resource_changed, plural))
+            for watcher in watched.values():
+                nursery.start_soon(watcher.run)
+            for version, plural in _OWNED_KINDS:
                 path = path_of(version, plural, self._scope)
-                nursery.start_soon(Watched(self._api, path, owned_changed, _MANAGED).run)
+                nursery.start_soon(Informer(self._api, path, on_owned_changed, _MANAGED_SELECTOR).run)
 
-    async def _keep(
-        self, plural: str, key: Key, watched: Watched, kept: dict[tuple[str, Key], trio.Event]
+    async def _reconcile_loop(
+        self, plural: str, key: Key, watched: Informer, wakeups: dict[tuple[str, Key], trio.Event]
     ) -> None:
         """Reconciles one resource until it is deleted: after each change, and periodically."""
-        pauses, logged = Pauses(RETRY_S, RETRY_MAX_S), ""
+        pauses, last_logged = RetryDelays(RETRY_S, RETRY_MAX_S), ""
         while key in watched.objects:
-            kept[plural, key] = woken = trio.Event()
+            wakeups[plural, key] = wakeup = trio.Event()
             resource = watched.objects[key]
             try:
-                again_s = await self._look(plural, resource)
+                again_s = await self._reconcile_once(plural, resource)
                 pauses.reset()
-                logged = ""
+                last_logged = ""
             except Exception as error:  # An error in one resource must not stop the others.
                 reason = _reason(error)
                 is_conflict = isinstance(error, ApiError) and error.status == 409
-                if reason != logged and not is_conflict:
-                    logged = reason
+                if reason != last_logged and not is_conflict:
+                    last_logged = reason
                     where = {"kind": plural, "namespace": key[0], "name": key[1]}
                     log.warning("cannot look after a resource", **where, reason=reason)
                 again_s = pauses.next_s()
-                if again_s >= LASTING_S and not isinstance(error, Unreachable):
+                if again_s >= REPORT_AFTER_S and not isinstance(error, Unreachable):
                     await self._report_problem(plural, resource, reason)
             with trio.move_on_after(again_s):
-                await woken.wait()
-        del kept[plural, key]
+                await wakeup.wait()
+        del wakeups[plural, key]
 
-    async def _look(self, plural: str, resource: Object) -> float:
+    async def _reconcile_once(self, plural: str, resource: Object) -> float:
         """Reconciles a resource once and writes its status. Returns the seconds until the next
         reconciliation."""
         try:
-            outcome = await self._looks[plural](resource)
+            outcome = await self._reconcilers[plural](resource)
         except Conflict as error:
-            outcome = Outcome([Condition(_MAIN[plural], False, "Conflict", str(error))], again_s=5 * SOON_S)
+            outcome = Outcome(
+                [Condition(_MAIN_CONDITION[plural], False, "Conflict", str(error))],
+                again_s=5 * IN_PROGRESS_RESYNC_S,
+            )
         except ApiError as error:
             if error.status != 422:
                 raise
             # The API server rejects an object derived from the resource, so tell the resource's author.
-            outcome = Outcome([Condition(_MAIN[plural], False, "Invalid", str(error))])
+            outcome = Outcome([Condition(_MAIN_CONDITION[plural], False, "Invalid", str(error))])
         await self._report(plural, resource, outcome)
         return outcome.again_s
 
     async def _report_problem(self, plural: str, resource: Object, reason: str) -> None:
         """Reports in the resource's status why there is no progress."""
-        outcome = Outcome([Condition(_MAIN[plural], False, "Failing", reason)])
+        outcome = Outcome([Condition(_MAIN_CONDITION[plural], False, "Failing", reason)])
         try:
             await self._report(plural, resource, outcome)
         except (ApiError, Unreachable) as error:
@@ -164,7 +167,7 @@ class Controller:
 
     async def _report(self, plural: str, resource: Object, outcome: Outcome) -> None:
         """Writes the resource's status if it has changed."""
-        status = status_of(resource, outcome)
+        status = build_status(resource, outcome)
         if status != resource.get("status"):
             try:
                 path = path_of(VERSION, plural, *key_of(resource))
@@ -189,8 +192,8 @@ async def run(api: Api, namespace: str, controller: Controller) -> int:
     """Runs the controller whenever it holds the leader lease, until a signal arrives. Returns the exit
     code."""
     lease = Lease(api, namespace, LEASE, f"{socket.gethostname()}/{os.getpid()}")
-    ended: list[int] = []
+    received_signals: list[int] = []
     async with trio.open_nursery() as nursery:
-        await nursery.start(cancel_when_ended, nursery.cancel_scope, ended, signal.SIGINT)
+        await nursery.start(cancel_on_signal, nursery.cancel_scope, received_signals, signal.SIGINT)
         await lease.hold(controller.run)
-    return INTERRUPTED if ended == [signal.SIGINT] else DONE
+    return INTERRUPTED if received_signals == [signal.SIGINT] else DONE

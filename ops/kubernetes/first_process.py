@@ -16,10 +16,10 @@ from typing import Final
 
 from quorate.ops.cli.exits import notice
 
-HANGING_S: Final = 30
+STOP_TIMEOUT_S: Final = 30
 """Seconds that a node may take to stop before it is killed. A node that leaves its cluster has already left
 by the time it gets the signal."""
-_STOPPING: Final = frozenset((signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT))
+_STOP_SIGNALS: Final = frozenset((signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT))
 
 
 def continue_as_child() -> None:
@@ -27,39 +27,41 @@ def continue_as_child() -> None:
     if os.getpid() != 1:
         return
     # Block these signals before the fork, so that the parent misses none of them.
-    awaited = {*_STOPPING, signal.SIGCHLD, signal.SIGALRM}
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+    awaited_signals = {*_STOP_SIGNALS, signal.SIGCHLD, signal.SIGALRM}
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, awaited_signals)
     if child := os.fork():
-        os._exit(_watch(child, awaited))
-    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        os._exit(_supervise(child, awaited_signals))
+    signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
-def _watch(child: int, awaited: set[signal.Signals]) -> int:
+def _supervise(child: int, awaited_signals: set[signal.Signals]) -> int:
     """Passes signals on to the child until it has exited. Returns its exit code, as a shell reports it."""
     is_stopping = False
     while True:
-        number = signal.sigwait(awaited)
-        if number in _STOPPING:
+        number = signal.sigwait(awaited_signals)
+        if number in _STOP_SIGNALS:
             os.kill(child, number)
             if not is_stopping:
                 is_stopping = True
-                signal.alarm(HANGING_S)
+                signal.alarm(STOP_TIMEOUT_S)
         elif number == signal.SIGALRM and is_stopping:
-            notice(f"the node has not stopped within {HANGING_S} s, so it is killed")
+            notice(f"the node has not stopped within {STOP_TIMEOUT_S} s, so it is killed")
             os.kill(child, signal.SIGKILL)
         # Process 1 also inherits the container's orphans.
-        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-            if ended[0] == child:
-                code = os.waitstatus_to_exitcode(ended[1])
+        while (pid_and_status := os.waitpid(-1, os.WNOHANG))[0]:
+            if pid_and_status[0] == child:
+                code = os.waitstatus_to_exitcode(pid_and_status[1])
                 return code if code >= 0 else 128 - code
 
 
 @contextmanager
-def notices_in_pod_log(first: Path = Path("/proc/1")) -> Iterator[None]:
+def redirect_notices_to_pod_log(init_proc_dir: Path = Path("/proc/1")) -> Iterator[None]:
     """Sends the block's notices to the pod's log, since the kubelet discards the output of a hook. Changes
     nothing outside a node's container."""
     with ExitStack() as stack:
         with suppress(OSError):
-            if b"\0kubernetes\0node\0" in (first / "cmdline").read_bytes():
-                stack.enter_context(redirect_stderr(stack.enter_context((first / "fd" / "2").open("a"))))
+            if b"\0kubernetes\0node\0" in (init_proc_dir / "cmdline").read_bytes():
+                stack.enter_context(
+                    redirect_stderr(stack.enter_context((init_proc_dir / "fd" / "2").open("a")))
+                )
         yield

@@ -29,7 +29,7 @@ class Lease:
         self._path: Final = path_of(VERSION, "leases", namespace, name)
         self._name: Final = name
         self._holder: Final = holder
-        self._seen = ""
+        self._seen_version = ""
         """The last resource version of the lease that was seen; ``_seen_at`` is when it first appeared. The
         timestamp in the lease is ignored, because clocks may differ."""
         self._seen_at = -float("inf")
@@ -37,7 +37,7 @@ class Lease:
     async def hold(self, work: Callable[[], Awaitable[None]]) -> None:
         """Runs ``work`` whenever this holder has the lease. Releases the lease when cancelled."""
         while True:
-            if not await self._try():
+            if not await self._try_acquire():
                 await trio.sleep(RENEW_S)
                 continue
             log.info("this controller leads", holder=self._holder)
@@ -53,31 +53,31 @@ class Lease:
 
     async def _renew(self) -> None:
         """Renews the lease until it is lost."""
-        renewed = trio.current_time()
-        while trio.current_time() < renewed + GIVE_UP_S:
+        renewed_at = trio.current_time()
+        while trio.current_time() < renewed_at + GIVE_UP_S:
             await trio.sleep(RENEW_S)
-            with trio.move_on_at(renewed + GIVE_UP_S):
-                began = trio.current_time()
-                if await self._try():
-                    renewed = began
+            with trio.move_on_at(renewed_at + GIVE_UP_S):
+                started_at = trio.current_time()
+                if await self._try_acquire():
+                    renewed_at = started_at
 
-    async def _try(self) -> bool:
+    async def _try_acquire(self) -> bool:
         """Takes or renews the lease. Returns whether this holder has it."""
         try:
-            found = await self._api.find(self._path)
-            if found is None:
+            lease = await self._api.find(self._path)
+            if lease is None:
                 body: Object = {"apiVersion": VERSION, "kind": "Lease", "metadata": {"name": self._name}}
                 await self._api.request("POST", self._collection, {**body, "spec": self._spec(0)})
                 return True
-            version, spec = found["metadata"]["resourceVersion"], found.get("spec") or {}
-            if version != self._seen:
-                self._seen, self._seen_at = version, trio.current_time()
+            version, spec = lease["metadata"]["resourceVersion"], lease.get("spec") or {}
+            if version != self._seen_version:
+                self._seen_version, self._seen_at = version, trio.current_time()
             holder = spec.get("holderIdentity")
             if holder and holder != self._holder and trio.current_time() < self._seen_at + LEASE_S:
                 return False
             # The resource version makes this write fail with a conflict if another controller was faster.
-            changes = (spec.get("leaseTransitions") or 0) + (holder != self._holder)
-            await self._api.request("PUT", self._path, {**found, "spec": self._spec(changes)})
+            transitions = (spec.get("leaseTransitions") or 0) + (holder != self._holder)
+            await self._api.request("PUT", self._path, {**lease, "spec": self._spec(transitions)})
             return True
         except ApiError as error:
             if error.status != 409:
@@ -86,22 +86,22 @@ class Lease:
             log.warning("the lease cannot be renewed", reason=str(error))
         return False
 
-    def _spec(self, changes: int) -> Object:
+    def _spec(self, transitions: int) -> Object:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return {
             "holderIdentity": self._holder,
             "leaseDurationSeconds": LEASE_S,
             "renewTime": now,
-            "leaseTransitions": changes,
+            "leaseTransitions": transitions,
         }
 
     async def _release(self) -> None:
         """Releases the lease, so that another controller can lead at once."""
         try:
-            found = await self._api.find(self._path)
-            spec = (found or {}).get("spec") or {}
-            if found is not None and spec.get("holderIdentity") == self._holder:
+            lease = await self._api.find(self._path)
+            spec = (lease or {}).get("spec") or {}
+            if lease is not None and spec.get("holderIdentity") == self._holder:
                 spec = {**spec, "holderIdentity": ""}
-                await self._api.request("PUT", self._path, {**found, "spec": spec})
+                await self._api.request("PUT", self._path, {**lease, "spec": spec})
         except (ApiError, Unreachable) as error:
             log.warning("the lease cannot be given back; it ends by itself", reason=str(error))

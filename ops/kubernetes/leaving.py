@@ -15,26 +15,26 @@ import trio
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
-from quorate.ops.kubernetes.cluster_client import insist, remove_member
-from quorate.ops.kubernetes.pods import Place
+from quorate.ops.kubernetes.cluster_client import remove_member, retry_until_done
+from quorate.ops.kubernetes.pods import PodIdentity
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import host_of_node
 
 PAUSE_S: Final = 1.0
-API_S: Final = 30.0
+API_TIMEOUT_S: Final = 30.0
 """Seconds for which to retry an API server that is unreachable or failing. After that, the pod stops as for a
 restart, and its node stays in the cluster."""
-FORBIDDEN_S: Final = 5.0
+FORBIDDEN_RETRY_S: Final = 5.0
 """Seconds for which to retry when the API server denies permission. An API server that has just started has
 not loaded any permissions yet."""
-STAYING_S: Final = 300.0
+CANCEL_REMOVAL_S: Final = 300.0
 """Seconds for which a newly started pod tries to cancel its node's removal. If the node is removed anyway, it
 joins again."""
 
 
-def leaves_for_good(stateful_set: Object | None, ordinal: int) -> bool:
+def is_scaled_away(stateful_set: Object | None, ordinal: int) -> bool:
     """Whether a scale-down removes the pod with this ordinal permanently. A stateful set that is deleted, or
     scaled to 0, keeps its nodes: their volumes remain, and the cluster continues when they return."""
     if stateful_set is None or stateful_set["metadata"].get("deletionTimestamp"):
@@ -42,65 +42,65 @@ def leaves_for_good(stateful_set: Object | None, ordinal: int) -> bool:
     return 0 < int(stateful_set["spec"]["replicas"]) <= ordinal
 
 
-async def leave(api: Api, namespace: str, place: Place, client_port: int, tls: Tls | None) -> None:
+async def leave(api: Api, namespace: str, place: PodIdentity, client_port: int, tls: Tls | None) -> None:
     """Removes this pod's node from the cluster if the pod is being scaled away; returns at once if it only
     restarts. Waits until the node's data has moved to other nodes, or the set is scaled back up. Raises
     Failure if the API server does not answer the first query."""
     path = path_of("apps/v1", "statefulsets", namespace, place.stateful_set)
-    found = await _stateful_set(api, path)
-    if not leaves_for_good(found, place.ordinal):
+    stateful_set = await _fetch_stateful_set(api, path)
+    if not is_scaled_away(stateful_set, place.ordinal):
         return
-    assert found is not None
+    assert stateful_set is not None
     notice(f"{place.name} leaves the cluster before it stops; to keep it, scale back up")
     # Ask the pods with lower ordinals, which stay. This node stops by itself once it has left.
-    addresses = [f"{place.host(one)}:{client_port}" for one in range(int(found["spec"]["replicas"]))]
+    addresses = [f"{place.host(one)}:{client_port}" for one in range(int(stateful_set["spec"]["replicas"]))]
 
-    async def until_wanted() -> None:
+    async def cancel_if_scaled_up() -> None:
         while True:
             await trio.sleep(PAUSE_S)
             with suppress(Failure):  # The removal does not need the API server.
-                if not leaves_for_good(await _stateful_set(api, path), place.ordinal):
+                if not is_scaled_away(await _fetch_stateful_set(api, path), place.ordinal):
                     break
         notice(f"{place.name} is no longer surplus, so it stops without waiting for its removal")
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(until_wanted)
+        nursery.start_soon(cancel_if_scaled_up)
         await _remove(addresses, tls, place.name)
         nursery.cancel_scope.cancel()
 
 
 async def _remove(addresses: Sequence[str], tls: Tls | None, name: str) -> None:
     """Returns when the cluster has removed a pod's nodes. Prints each new reason to wait."""
-    reported = ""
+    last_reported = ""
 
     async def step(client: Client) -> bool:
-        nonlocal reported
+        nonlocal last_reported
         if await remove_member(client, name):
             return True
-        reason = waits_for(await administer(client, "cluster"), name)
-        if reason != reported:
-            reported = reason
+        reason = explain_pending_removal(await administer(client, "cluster"), name)
+        if reason != last_reported:
+            last_reported = reason
             notice(f"{name} is still leaving the cluster: {reason}")
         return False
 
-    await insist(addresses, tls, f"{name} cannot leave the cluster yet", step)
+    await retry_until_done(addresses, tls, f"{name} cannot leave the cluster yet", step)
 
 
-def waits_for(cluster: Cluster, name: str) -> str:
+def explain_pending_removal(cluster: Cluster, name: str) -> str:
     """Why the cluster has not yet finished the removal of a pod's nodes."""
     if cluster["paused"]:
         return "the balancer is paused; run `quorate resume`"
-    left = sum(node["replicas"] for node in cluster["nodes"] if host_of_node(node["name"]) == name)
-    reasons = [f"replicas left to move: {left}"]
-    if down := [node["name"] for node in cluster["nodes"] if not node["connected"]]:
-        reasons.append(f"{', '.join(down)} cannot be reached")
-    if full := cluster.get("without_room"):
-        reasons.append(f"there is no room on {', '.join(full)}")
+    replicas_left = sum(node["replicas"] for node in cluster["nodes"] if host_of_node(node["name"]) == name)
+    reasons = [f"replicas left to move: {replicas_left}"]
+    if down_nodes := [node["name"] for node in cluster["nodes"] if not node["connected"]]:
+        reasons.append(f"{', '.join(down_nodes)} cannot be reached")
+    if full_nodes := cluster.get("without_room"):
+        reasons.append(f"there is no room on {', '.join(full_nodes)}")
     return "; ".join([*reasons, "see `quorate status`"])
 
 
-async def stay(place: Place, client_port: int, tls: Tls | None) -> None:
+async def cancel_removal(place: PodIdentity, client_port: int, tls: Tls | None) -> None:
     """Cancels a removal that an earlier pod of this name has begun, since a pod that starts is meant to be a
     member. If the pod is scaled away meanwhile, :func:`leave` asks for the removal again."""
 
@@ -114,23 +114,25 @@ async def stay(place: Place, client_port: int, tls: Tls | None) -> None:
 
     # DNS may still have this pod's previous address, so also ask the pods with lower ordinals.
     addresses = [f"{place.host(one)}:{client_port}" for one in range(place.ordinal + 1)]
-    with trio.move_on_after(STAYING_S):
-        await insist(addresses, tls, f"cannot make sure yet that {place.name} stays in the cluster", step)
+    with trio.move_on_after(CANCEL_REMOVAL_S):
+        await retry_until_done(
+            addresses, tls, f"cannot make sure yet that {place.name} stays in the cluster", step
+        )
 
 
-async def _stateful_set(api: Api, path: str) -> Object | None:
-    problem, began = "the API server does not answer", trio.current_time()
-    what = "cannot tell whether this pod comes back, so its node stays in the cluster"
-    with trio.move_on_after(API_S):
+async def _fetch_stateful_set(api: Api, path: str) -> Object | None:
+    problem, started_at = "the API server does not answer", trio.current_time()
+    message_prefix = "cannot tell whether this pod comes back, so its node stays in the cluster"
+    with trio.move_on_after(API_TIMEOUT_S):
         while True:
             try:
                 return await api.find(path)
             except (ApiError, Unreachable) as error:
                 problem = str(error)
                 is_forbidden = isinstance(error, ApiError) and error.status in (401, 403)
-                if is_forbidden and trio.current_time() >= began + FORBIDDEN_S:
+                if is_forbidden and trio.current_time() >= started_at + FORBIDDEN_RETRY_S:
                     # Uninstalling the Helm release also removes the pod's permissions.
-                    notice(f"{what}: {problem}")
+                    notice(f"{message_prefix}: {problem}")
                     return None
             await trio.sleep(PAUSE_S)
-    raise Failure(f"{what}: {problem}")
+    raise Failure(f"{message_prefix}: {problem}")

@@ -15,34 +15,39 @@ from quorate.primitives.wire.succession import is_successor
 from quorate.shards.runtime.peers.membership import decode_admission
 from quorate.shards.storage.store.small_file import read_small_file
 
-CLUSTER: Final = "cluster"
+CLUSTER_KEY: Final = "cluster"
 """The config map key for the cluster's id."""
-FOUNDERS: Final = "founders"
+FOUNDERS_KEY: Final = "founders"
 """The config map key for a digest of the initial members' store ids. It identifies the cluster for those
 members, whose files do not contain the cluster's id."""
 _REBUILT: Final = "none"
-"""The value under ``FOUNDERS`` for a restored or recovered cluster, which has no initial members."""
+"""The value under ``FOUNDERS_KEY`` for a restored or recovered cluster, which has no initial members."""
 
 
 def read_lineage(data: Path) -> dict[str, str]:
     """Reads from a member's data directory which cluster it belongs to. The result has the same keys as the
     config map."""
-    if stored := read_small_file(data / "admission"):
-        admission = decode_admission(bytes.fromhex(stored["admission"]))
-        lineage = {CLUSTER: admission.cluster_id.hex()}
+    if admission_file := read_small_file(data / "admission"):
+        admission = decode_admission(bytes.fromhex(admission_file["admission"]))
+        lineage = {CLUSTER_KEY: admission.cluster_id.hex()}
         was_alone = [node.id for node in admission.nodes] == [admission.node]
-        return {**lineage, FOUNDERS: _REBUILT} if was_alone else lineage
+        return {**lineage, FOUNDERS_KEY: _REBUILT} if was_alone else lineage
     founding = read_small_file(data / "founding")
     if founding is None:
         return {}
     if "cluster" in founding:  # Only `quorate recover` writes this field.
-        return {CLUSTER: founding["cluster"], FOUNDERS: _REBUILT}
-    return {FOUNDERS: hashlib.sha256("".join(sorted(founding["stores"].values())).encode()).hexdigest()}
+        return {CLUSTER_KEY: founding["cluster"], FOUNDERS_KEY: _REBUILT}
+    return {FOUNDERS_KEY: hashlib.sha256("".join(sorted(founding["stores"].values())).encode()).hexdigest()}
 
 
 def may_serve(lineage: Mapping[str, str], recorded: Mapping[str, str]) -> bool:
     """Whether a volume belongs to the recorded cluster, or that cluster was recovered on it."""
-    if lineage.get(FOUNDERS) == _REBUILT:
-        own, running = lineage[CLUSTER], recorded.get(CLUSTER, lineage[CLUSTER])
-        return own == running or is_successor(bytes.fromhex(own), bytes.fromhex(running))
+    if lineage.get(FOUNDERS_KEY) == _REBUILT:
+        volume_cluster_id, recorded_cluster_id = (
+            lineage[CLUSTER_KEY],
+            recorded.get(CLUSTER_KEY, lineage[CLUSTER_KEY]),
+        )
+        return volume_cluster_id == recorded_cluster_id or is_successor(
+            bytes.fromhex(volume_cluster_id), bytes.fromhex(recorded_cluster_id)
+        )
     return all(recorded.get(key, value) == value for key, value in lineage.items())

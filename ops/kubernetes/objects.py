@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.ops.kubernetes.api import Object, path_of
-from quorate.ops.kubernetes.claims import NEVER_PRUNED
-from quorate.ops.kubernetes.first_process import HANGING_S
-from quorate.ops.kubernetes.pod_templates import backup_affinity, pod_template, spreading
-from quorate.ops.nodes.database import SCHEMA, VARIABLE
+from quorate.ops.kubernetes.claims import NO_PRUNE_ANNOTATIONS
+from quorate.ops.kubernetes.first_process import STOP_TIMEOUT_S
+from quorate.ops.kubernetes.pod_templates import backup_affinity, pod_template, spread_fields
+from quorate.ops.nodes.database import DATABASE_VARIABLE, DEFAULT_SCHEMA
 from quorate.ops.nodes.host_processes import PROCESSES_MAX
 
 GROUP: Final = "quorate.internal"
@@ -26,11 +26,11 @@ SCHEMA_ANNOTATION: Final = f"{GROUP}/database-schema"
 """The annotation that records the database schema of a cluster whose data is in a database. A cluster on
 volumes does not have it."""
 _DATABASE_FOLDER: Final = "/etc/quorate/database"
-_NAMES_CACHED_S: Final = 30
+_DNS_CACHE_S: Final = 30
 """Seconds for which Kubernetes DNS usually caches the addresses of a service."""
 EVICTION_POLICY: Final = "unhealthyPodEvictionPolicy"
 """The PodDisruptionBudget field that keeps unhealthy pods from blocking a drain forever."""
-_BACKUP_S: Final = 43_200
+_BACKUP_DEADLINE_S: Final = 43_200
 """A backup job is aborted after this many seconds, since a hung job would block all later backups."""
 _CLAIMS_MIN: Final = 16
 """The nodes' RBAC role grants access to at least this many claims by name, since `kubectl scale` does not
@@ -49,17 +49,19 @@ _PLURALS: Final = {
     "StatefulSet": "statefulsets",
 }
 CLIENT_LABEL: Final = f"{GROUP}/client"
-_CLIENT: Final = {CLIENT_LABEL: "true"}
+_CLIENT_LABELS: Final = {CLIENT_LABEL: "true"}
 """The label of pods that may always connect: backups and the controller."""
 
 
-def path_to(one: Object) -> str:
+def path_to(manifest: Object) -> str:
     """Returns the API path of a Kubernetes object, from its kind and metadata."""
-    metadata = one["metadata"]
-    return path_of(one["apiVersion"], _PLURALS[one["kind"]], metadata["namespace"], metadata["name"])
+    metadata = manifest["metadata"]
+    return path_of(
+        manifest["apiVersion"], _PLURALS[manifest["kind"]], metadata["namespace"], metadata["name"]
+    )
 
 
-def owned_by(owner: Object) -> list[Object]:
+def owner_references(owner: Object) -> list[Object]:
     """Returns the ``ownerReferences`` that make Kubernetes delete an object together with ``owner``."""
     return [
         {
@@ -80,7 +82,7 @@ def selector(name: str) -> dict[str, str]:
 
 def schema_of(spec: Object) -> str:
     """The schema with the data of a ``Cluster`` resource; empty if the data is on volumes."""
-    return spec["database"].get("schema", SCHEMA) if spec.get("database") else ""
+    return spec["database"].get("schema", DEFAULT_SCHEMA) if spec.get("database") else ""
 
 
 def replicas_of(spec: Object) -> int:
@@ -88,7 +90,7 @@ def replicas_of(spec: Object) -> int:
     return int(spec.get("replicas", 2 if spec.get("database") else 3))
 
 
-def founders_of(spec: Object) -> int:
+def initial_member_count(spec: Object) -> int:
     """The number of pods that bootstrap the cluster of a ``Cluster`` resource."""
     return 3 if replicas_of(spec) >= 3 and not spec.get("restore") else 1
 
@@ -105,24 +107,24 @@ class ClusterObjects:
         cluster's."""
         self.name: Final[str] = cluster["metadata"]["name"]
         self.namespace: Final[str] = cluster["metadata"]["namespace"]
-        self._owners: Final = owned_by(cluster)
+        self._owners: Final = owner_references(cluster)
         self._spec: Final[Object] = cluster["spec"]
         self._image: Final[str] = self._spec.get("image") or image
-        self._home: Final = home or self.namespace
+        self._home_namespace: Final = home or self.namespace
         self._secret: Final[str] = (self._spec.get("tls") or {}).get("secretName", "")
         self._database: Final[Object] = self._spec.get("database") or {}
         self._ports: Final = [port for port in PORTS if port != "peer" or not self._database]
 
     def all(self, replicas: int) -> Iterator[Object]:
         """Yields all the cluster's objects, including a stateful set of ``replicas`` pods."""
-        settings = self._settings()
-        yield self._with_schema(settings)
-        yield self._made("v1", "ServiceAccount", automountServiceAccountToken=False)
+        settings = self._settings_config_map()
+        yield self._annotate_schema(settings)
+        yield self._make_object("v1", "ServiceAccount", automountServiceAccountToken=False)
         if not self._database:
-            yield self._made("v1", "ConfigMap", f"{self.name}-founding")
-            yield from self._rights(replicas)
+            yield self._make_object("v1", "ConfigMap", f"{self.name}-founding")
+            yield from self._rbac_objects(replicas)
         yield from self._services()
-        yield self._made(
+        yield self._make_object(
             "policy/v1",
             "PodDisruptionBudget",
             spec={
@@ -133,9 +135,9 @@ class ClusterObjects:
         )
         yield self._network_policy()
         content = json.dumps(settings["data"]).encode()
-        yield self._with_schema(self._stateful_set(replicas, hashlib.sha256(content).hexdigest()))
+        yield self._annotate_schema(self._stateful_set(replicas, hashlib.sha256(content).hexdigest()))
 
-    def _made(self, version: str, kind: str, name: str = "", **fields: object) -> Object:
+    def _make_object(self, version: str, kind: str, name: str = "", **fields: object) -> Object:
         metadata: Object = {
             "name": name or self.name,
             "namespace": self.namespace,
@@ -146,12 +148,12 @@ class ClusterObjects:
             metadata["annotations"] = dict(annotations)
         return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
-    def _with_schema(self, one: Object) -> Object:
+    def _annotate_schema(self, manifest: Object) -> Object:
         if self._database:
-            one["metadata"].setdefault("annotations", {})[SCHEMA_ANNOTATION] = schema_of(self._spec)
-        return one
+            manifest["metadata"].setdefault("annotations", {})[SCHEMA_ANNOTATION] = schema_of(self._spec)
+        return manifest
 
-    def _settings(self) -> Object:
+    def _settings_config_map(self) -> Object:
         host = "[::]" if self._database else "0.0.0.0"  # `serve` listens on IPv4 and IPv6 for [::].
         lines = [f'{"listen" if port == "client" else port} = "{host}:{PORTS[port]}"' for port in self._ports]
         if self._secret:
@@ -159,11 +161,11 @@ class ClusterObjects:
             lines += [f'tls-{name} = "{TLS_FOLDER}/{file}"' for name, file in files]
         if self._spec.get("allowPlaintext"):
             lines.append("allow-plaintext = true")
-        more = sorted((self._spec.get("settings") or {}).items())
-        lines += [f"{name} = {json.dumps(value, separators=(',', ':'))}" for name, value in more]
-        return self._made("v1", "ConfigMap", data={"quorate.toml": "\n".join([*lines, ""])})
+        extra_settings = sorted((self._spec.get("settings") or {}).items())
+        lines += [f"{name} = {json.dumps(value, separators=(',', ':'))}" for name, value in extra_settings]
+        return self._make_object("v1", "ConfigMap", data={"quorate.toml": "\n".join([*lines, ""])})
 
-    def _rights(self, replicas: int) -> Iterator[Object]:
+    def _rbac_objects(self, replicas: int) -> Iterator[Object]:
         rules = [
             {
                 "apiGroups": ["apps"],
@@ -185,8 +187,8 @@ class ClusterObjects:
             },
         ]
         group = "rbac.authorization.k8s.io"
-        yield self._made(f"{group}/v1", "Role", rules=rules)
-        yield self._made(
+        yield self._make_object(f"{group}/v1", "Role", rules=rules)
+        yield self._make_object(
             f"{group}/v1",
             "RoleBinding",
             roleRef={"apiGroup": group, "kind": "Role", "name": self.name},
@@ -206,8 +208,10 @@ class ClusterObjects:
         headless = {**pods, "clusterIP": "None", "publishNotReadyAddresses": True}
         # Any pod may become active, so clients need all addresses. The addresses must stay published during a
         # database outage, when no pod is ready.
-        yield self._made("v1", "Service", spec={**(headless if self._database else pods), "ports": [client]})
-        nodes = self._made(
+        yield self._make_object(
+            "v1", "Service", spec={**(headless if self._database else pods), "ports": [client]}
+        )
+        nodes = self._make_object(
             "v1", "Service", f"{self.name}-nodes", spec={**headless, "ports": [client, *others]}
         )
         nodes["metadata"]["labels"][f"{GROUP}/nodes"] = "true"
@@ -216,26 +220,26 @@ class ClusterObjects:
     def _network_policy(self) -> Object:
         everyone: list[Object] = [{"podSelector": {}}]
         nodes = [{"podSelector": {"matchLabels": selector(self.name)}}]
-        clients: list[Object] = [{"podSelector": {"matchLabels": _CLIENT}}]
-        if self._home != self.namespace:
-            home = {"matchLabels": {"kubernetes.io/metadata.name": self._home}}
-            clients.append({"namespaceSelector": home, "podSelector": {"matchLabels": _CLIENT}})
-        return self._made(
+        clients: list[Object] = [{"podSelector": {"matchLabels": _CLIENT_LABELS}}]
+        if self._home_namespace != self.namespace:
+            home = {"matchLabels": {"kubernetes.io/metadata.name": self._home_namespace}}
+            clients.append({"namespaceSelector": home, "podSelector": {"matchLabels": _CLIENT_LABELS}})
+        return self._make_object(
             "networking.k8s.io/v1",
             "NetworkPolicy",
             spec={
                 "podSelector": {"matchLabels": selector(self.name)},
                 "policyTypes": ["Ingress"],
                 "ingress": [
-                    {"from": nodes, "ports": self._opened("client", "peer")},
-                    {"from": clients, "ports": self._opened("client")},
-                    {"from": self._spec.get("clients") or everyone, "ports": self._opened("client")},
-                    {"from": self._spec.get("monitoring") or everyone, "ports": self._opened("admin")},
+                    {"from": nodes, "ports": self._policy_ports("client", "peer")},
+                    {"from": clients, "ports": self._policy_ports("client")},
+                    {"from": self._spec.get("clients") or everyone, "ports": self._policy_ports("client")},
+                    {"from": self._spec.get("monitoring") or everyone, "ports": self._policy_ports("admin")},
                 ],
             },
         )
 
-    def _opened(self, *names: str) -> list[Object]:
+    def _policy_ports(self, *names: str) -> list[Object]:
         """Returns the ports to open in a network policy. The ranges cover the maximum number of processes,
         because a surplus process still needs its port while it leaves the cluster."""
         if self._database:
@@ -249,7 +253,7 @@ class ClusterObjects:
         volumes: list[Object] = [{"name": "settings", "configMap": {"name": self.name}}]
         if self._secret:
             volumes.append(_secret_volume(self._secret))
-        restores = self._restores(replicas)
+        restores = self._should_restore(replicas)
         if restores:
             claim = {"claimName": self._spec["restore"]["claimName"]}
             volumes.append({"name": "restore", "persistentVolumeClaim": claim})
@@ -262,19 +266,26 @@ class ClusterObjects:
         pod = {
             "serviceAccountName": self.name,
             "automountServiceAccountToken": not self._database,
-            "terminationGracePeriodSeconds": HANGING_S if self._database else spec.get("stopSeconds", 3600),
+            "terminationGracePeriodSeconds": STOP_TIMEOUT_S
+            if self._database
+            else spec.get("stopSeconds", 3600),
             "volumes": volumes,
-            "containers": [self._process() if self._database else self._node(restores=restores)],
-            **spreading(spec, labels),
+            "containers": [
+                self._database_container() if self._database else self._node_container(restores=restores)
+            ],
+            **spread_fields(spec, labels),
         }
-        metadata = {"labels": labels, "annotations": {f"{GROUP}/settings": settings_hash, **NEVER_PRUNED}}
+        metadata = {
+            "labels": labels,
+            "annotations": {f"{GROUP}/settings": settings_hash, **NO_PRUNE_ANNOTATIONS},
+        }
         data = {
             "apiVersion": "v1",
             "kind": "PersistentVolumeClaim",
             "metadata": {"name": "data"},
-            "spec": _claim(spec.get("storage") or {}),
+            "spec": _claim_spec(spec.get("storage") or {}),
         }
-        return self._made(
+        return self._make_object(
             "apps/v1",
             "StatefulSet",
             spec={
@@ -288,20 +299,20 @@ class ClusterObjects:
             },
         )
 
-    def _restores(self, replicas: int) -> bool:
+    def _should_restore(self, replicas: int) -> bool:
         """Whether the pod restores a backup at startup. Only a lone first node does: other nodes could not
         mount the backup's volume, and join later."""
         return replicas == 1 and bool(self._spec.get("restore"))
 
-    def _node(self, *, restores: bool) -> Object:
+    def _node_container(self, *, restores: bool) -> Object:
         """The container of a Raft node."""
         hosts = f"--hosts={self._host('{pod}')}"
         zone = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
         host = {"fieldRef": {"fieldPath": "spec.nodeName"}}
-        founders = founders_of(self._spec)
+        founders = initial_member_count(self._spec)
         file = (self._spec.get("restore") or {}).get("file")
         backup = f"/restore/{file}" if file else "/restore"
-        more = [f"--restore={backup}"] if restores else []
+        restore_flags = [f"--restore={backup}"] if restores else []
         variables: list[Object] = [
             {"name": "ZONE", "valueFrom": zone},
             {"name": "KUBERNETES_NODE_NAME", "valueFrom": host},
@@ -309,14 +320,15 @@ class ClusterObjects:
         if restores and file:
             variables.append({"name": "QUORATE_STRICT_RESTORE", "value": "1"})
         container = self._container(
-            ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more], variables
+            ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *restore_flags],
+            variables,
         )
         container["lifecycle"] = {"preStop": {"exec": {"command": ["quorate", "kubernetes", "leave", hosts]}}}
         if restores:
             container["volumeMounts"].append({"name": "restore", "mountPath": "/restore"})
         return container
 
-    def _process(self) -> Object:
+    def _database_container(self) -> Object:
         """The container of a process whose data is in a database."""
         database = self._database
         flags = ("failover", "database-failover"), ("takeover", "takeover")
@@ -333,11 +345,11 @@ class ClusterObjects:
                 f"--database-schema={schema_of(self._spec)}",
                 *(f"--{flag}={database[name]}" for name, flag in flags if name in database),
             ],
-            [{"name": VARIABLE, "valueFrom": url}],
+            [{"name": DATABASE_VARIABLE, "valueFrom": url}],
         )
         # A rolling update or a drain stops the next pod once this one is ready. DNS caches must have this
         # pod's address by then.
-        container["readinessProbe"]["initialDelaySeconds"] = _NAMES_CACHED_S
+        container["readinessProbe"]["initialDelaySeconds"] = _DNS_CACHE_S
         if database.get("ca"):
             container["env"] += [
                 {"name": "PGSSLMODE", "value": "verify-full"},
@@ -375,14 +387,14 @@ class ClusterObjects:
             ],
             "ports": [{"name": name, "containerPort": PORTS[name]} for name in self._ports],
             "startupProbe": _probe(
-                "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=HANGING_S
+                "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=STOP_TIMEOUT_S
             ),
             "livenessProbe": _probe(
                 "/livez",
                 periodSeconds=15,
                 timeoutSeconds=10,
                 failureThreshold=4,
-                terminationGracePeriodSeconds=HANGING_S,
+                terminationGracePeriodSeconds=STOP_TIMEOUT_S,
             ),
             "readinessProbe": _probe("/readyz", periodSeconds=5, timeoutSeconds=5, failureThreshold=2),
             "resources": self._spec.get("resources")
@@ -404,19 +416,21 @@ class ClusterObjects:
 
     # --- Backups --------------------------------------------------------------------------------------------
 
-    def backup(self, backup: Object) -> Iterator[Object]:
+    def backup_objects(self, backup: Object) -> Iterator[Object]:
         """Yields the objects of a ``Backup`` resource: a volume claim, which outlives the resource, and the
         Job or CronJob that saves into it."""
         spec, name = backup["spec"], backup["metadata"]["name"]
-        claim = self._made("v1", "PersistentVolumeClaim", f"{name}-backup", spec=_claim(spec))
+        claim = self._make_object("v1", "PersistentVolumeClaim", f"{name}-backup", spec=_claim_spec(spec))
         del claim["metadata"]["ownerReferences"]
-        claim["metadata"].setdefault("annotations", {}).update(NEVER_PRUNED)
+        claim["metadata"].setdefault("annotations", {}).update(NO_PRUNE_ANNOTATIONS)
         yield claim
         settings = {**self._spec, "nodeSelector": {}}  # See `backup_affinity`.
-        pod = pod_template(settings, {"labels": _CLIENT}, self._saving(f"{name}-backup", spec))
-        job: Object = {"backoffLimit": 4, "activeDeadlineSeconds": _BACKUP_S, "template": pod}
+        pod = pod_template(
+            settings, {"labels": _CLIENT_LABELS}, self._backup_pod_spec(f"{name}-backup", spec)
+        )
+        job: Object = {"backoffLimit": 4, "activeDeadlineSeconds": _BACKUP_DEADLINE_S, "template": pod}
         if spec.get("schedule"):
-            made = self._made(
+            workload = self._make_object(
                 "batch/v1",
                 "CronJob",
                 f"{name}-backup",
@@ -428,11 +442,11 @@ class ClusterObjects:
                 },
             )
         else:
-            made = self._made("batch/v1", "Job", f"{name}-backup", spec=job)
-        made["metadata"]["ownerReferences"] = owned_by(backup)
-        yield made
+            workload = self._make_object("batch/v1", "Job", f"{name}-backup", spec=job)
+        workload["metadata"]["ownerReferences"] = owner_references(backup)
+        yield workload
 
-    def _saving(self, claim: str, spec: Object) -> Object:
+    def _backup_pod_spec(self, claim: str, spec: Object) -> Object:
         """The pod that saves a backup."""
         volumes: list[Object] = [{"name": "backups", "persistentVolumeClaim": {"claimName": claim}}]
         mounts: list[Object] = [{"name": "backups", "mountPath": "/backups"}]
@@ -465,7 +479,7 @@ def _secret_volume(name: str) -> Object:
     return {"name": "tls", "secret": {"secretName": name, "defaultMode": 0o440}}
 
 
-def _claim(storage: Object) -> Object:
+def _claim_spec(storage: Object) -> Object:
     spec: Object = {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": storage.get("size", "10Gi")}},

@@ -13,10 +13,12 @@ from quorate.ops.kubernetes.objects import SCHEMA_ANNOTATION, schema_of
 from quorate.ops.kubernetes.outcomes import Condition
 from quorate.router.wire.status import Database
 
-_MOVE: Final = "move the data to a new cluster with `quorate snapshot save` and `quorate snapshot restore`"
+_MOVE_DATA_ADVICE: Final = (
+    "move the data to a new cluster with `quorate snapshot save` and `quorate snapshot restore`"
+)
 
 
-def misfit(spec: Object) -> str:
+def find_inapplicable_field(spec: Object) -> str:
     """Returns an error message if the spec uses a database and sets a field that applies only to volumes.
     Otherwise returns an empty string."""
     if not spec.get("database"):
@@ -29,52 +31,52 @@ def misfit(spec: Object) -> str:
         "settings.leaders": "one process leads all groups",
         "settings.processes": "one process does all the work",
     }
-    given = {*spec, *(f"settings.{name}" for name in spec.get("settings") or ())}
+    field_names = {*spec, *(f"settings.{name}" for name in spec.get("settings") or ())}
     for name, reason in reasons.items():
-        if name in given:
+        if name in field_names:
             return f"{name} does not apply to a cluster on a database, since {reason}: leave it out"
     return ""
 
 
-async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> str:
+async def find_orphaned_data(api: Api, cluster: Object, stateful_set: Object | None) -> str:
     """Returns an error message if the resource points away from the cluster's existing data (to another
     schema, or between volumes and a database). Otherwise returns an empty string."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
-    wanted = schema_of(cluster["spec"])
+    desired_schema = schema_of(cluster["spec"])
     previous = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
     schema = ((previous or {}).get("metadata", {}).get("annotations") or {}).get(SCHEMA_ANNOTATION, "")
-    if schema == wanted:
+    if schema == desired_schema:
         return ""
     if schema:
-        place = f"the schema {wanted}" if wanted else "volumes"
+        place = f"the schema {desired_schema}" if desired_schema else "volumes"
         return (
             f"the cluster's data is in the schema {schema} of a database, and it would begin empty with "
-            f"{place}: undo the change, or {_MOVE}"
+            f"{place}: undo the change, or {_MOVE_DATA_ADVICE}"
         )
     on_volumes = "the cluster's data is on volumes, and it would begin empty with a database"
     if stateful_set is not None:
-        return f"{on_volumes}: undo the change, or {_MOVE}"
+        return f"{on_volumes}: undo the change, or {_MOVE_DATA_ADVICE}"
     claim = f"data-{name}-0"
     if await api.find(path_of("v1", "persistentvolumeclaims", namespace, claim)) is not None:
-        return f"{on_volumes}: {_MOVE}; to keep the name, then delete the claim {claim} and its siblings"
+        return f"{on_volumes}: {_MOVE_DATA_ADVICE}; to keep the name, then delete the claim {claim} and its siblings"
     return ""
 
 
-def roles(database: Database | None) -> Object:
+def role_fields(database: Database | None) -> Object:
     """Returns the status fields ``active`` and ``standbys`` from the active process's report, which is None
     if no process answers. That process decides which standbys could take over, as it does for ``quorate
     status``."""
     if database is None:
         return {"active": "", "standbys": []}
     standbys = [
-        one["name"]
-        for one in database["processes"]
-        if one["state"] == "standby" and one["name"] != database["name"]
+        process["name"]
+        for process in database["processes"]
+        if process["state"] == "standby" and process["name"] != database["name"]
     ]
     return {"active": database["name"], "standbys": standbys}
 
 
-def fault(database: Database, name: str, replicas: int) -> Condition | None:
+def find_fault(database: Database, name: str, replicas: int) -> Condition | None:
     """Returns a false ``Ready`` condition for a fault that remains although all pods are ready, or None. The
     database's error texts are left in the pods' logs, since they contain parts of the database URL."""
     active = database["name"]
@@ -87,10 +89,10 @@ def fault(database: Database, name: str, replicas: int) -> Condition | None:
         )
     if database["problem"]:
         return Condition("Ready", False, "DatabaseFails", f"the database fails: see the log of {active}")
-    following = {active, *roles(database)["standbys"]}
+    healthy_pods = {active, *role_fields(database)["standbys"]}
     states = {one["name"]: one["state"] for one in database["processes"] if one["state"] != "silent"}
     for pod in (f"{name}-{ordinal}" for ordinal in range(replicas)):
-        if pod not in following:
+        if pod not in healthy_pods:
             text = (
                 f"{pod} is {states[pod]}, and cannot take over from {active}; if that lasts, see its log"
                 if pod in states

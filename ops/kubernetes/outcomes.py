@@ -8,10 +8,10 @@ from typing import Any, Final, NamedTuple
 
 from quorate.ops.kubernetes.api import Object
 
-LOOK_S: Final = 30.0
+RESYNC_S: Final = 30.0
 """Seconds between reconciliations of a resource when nothing changes in Kubernetes. They are needed because
 the cluster also changes by itself."""
-SOON_S: Final = 2.0
+IN_PROGRESS_RESYNC_S: Final = 2.0
 """Seconds between reconciliations while a change is in progress."""
 
 
@@ -30,32 +30,32 @@ class Outcome(NamedTuple):
     conditions: Sequence[Condition]
     fields: dict[str, Any] = {}  # noqa: RUF012  # Never changed.
     """Further fields of the status."""
-    again_s: float = LOOK_S
+    again_s: float = RESYNC_S
     """The maximum number of seconds until the next reconciliation."""
 
 
-def status_of(resource: Object, outcome: Outcome) -> Object:
+def build_status(resource: Object, outcome: Outcome) -> Object:
     """Returns the resource's new status. A condition keeps its ``lastTransitionTime`` until its status
     changes."""
     previous = resource.get("status") or {}
-    times = {
-        (one.get("type"), one.get("status")): one["lastTransitionTime"]
-        for one in previous.get("conditions") or ()
-        if one.get("lastTransitionTime")
+    transition_times = {
+        (old_condition.get("type"), old_condition.get("status")): old_condition["lastTransitionTime"]
+        for old_condition in previous.get("conditions") or ()
+        if old_condition.get("lastTransitionTime")
     }
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     generation = resource["metadata"]["generation"]
     conditions = []
-    for one in outcome.conditions:
-        status = "True" if one.holds else "False"
+    for condition in outcome.conditions:
+        status = "True" if condition.holds else "False"
         conditions.append(
             {
-                "type": one.type,
+                "type": condition.type,
                 "status": status,
-                "reason": one.reason,
-                "message": one.message,
+                "reason": condition.reason,
+                "message": condition.message,
                 "observedGeneration": generation,
-                "lastTransitionTime": times.get((one.type, status), now),
+                "lastTransitionTime": transition_times.get((condition.type, status), now),
             }
         )
     return {**previous, **outcome.fields, "observedGeneration": generation, "conditions": conditions}

@@ -20,12 +20,12 @@ import trio
 
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
-from quorate.ops.kubernetes.claims import protection
-from quorate.ops.kubernetes.pods import Place
+from quorate.ops.kubernetes.claims import no_prune_patch
+from quorate.ops.kubernetes.pods import PodIdentity
 from quorate.shards.logs import log
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
-_ASKING_S: Final = 3.0
+_QUERY_TIMEOUT_S: Final = 3.0
 """Seconds that a starting pod waits for the API server or for another pod. The wait is short, because a
 member must be able to start alone."""
 
@@ -33,7 +33,7 @@ member must be able to start alone."""
 class OwnVolume:
     """The volume of this pod."""
 
-    def __init__(self, api: Api, namespace: str, place: Place, data: Path, *, peer_port: int) -> None:
+    def __init__(self, api: Api, namespace: str, place: PodIdentity, data: Path, *, peer_port: int) -> None:
         self._api: Final = api
         self._namespace: Final = namespace
         self._pod: Final = place.name
@@ -41,8 +41,8 @@ class OwnVolume:
         self._addresses: Final = [[place.host(ordinal), peer_port] for ordinal in ordinals]
         self._is_recorded = False
         self._file: Final = data / ".kubernetes"  # Every release ignores hidden files.
-        self._claim: Final = path_of("v1", "persistentvolumeclaims", namespace, f"data-{place.name}")
-        self._founding: Final = f"{place.stateful_set}-founding"
+        self._claim_path: Final = path_of("v1", "persistentvolumeclaims", namespace, f"data-{place.name}")
+        self._founding_map_name: Final = f"{place.stateful_set}-founding"
 
     async def record(self, founding: Object) -> None:
         """Records on the volume the namespace and claim in which it is used, and protects the claim from
@@ -50,27 +50,27 @@ class OwnVolume:
         succeed."""
         claim: Object = {}
         try:
-            claim = await self._api.find(self._claim) or {}
-            if claim and (changes := protection(claim)):
-                await self._api.merge(self._claim, changes)
+            claim = await self._api.find(self._claim_path) or {}
+            if claim and (changes := no_prune_patch(claim)):
+                await self._api.merge(self._claim_path, changes)
         except ApiError as error:
             if error.is_temporary:
                 raise
             log.info("the claim is not protected; see the chart's value protectClaims", reason=str(error))
         self._is_recorded = True
-        await self._write(_uid(claim), _uid(founding))
+        await self._write_origin(_uid(claim), _uid(founding))
 
     async def record_stop(self) -> None:
         """Records that the node has stopped, so that the volume may be copied to a new claim."""
         if self._is_recorded:
-            await self._write("", "")
+            await self._write_origin("", "")
 
-    async def _write(self, claim: str, founding: str) -> None:
+    async def _write_origin(self, claim_uid: str, founding_uid: str) -> None:
         origin = {
             "namespace": self._namespace,
             "addresses": self._addresses,
-            "claim": claim,
-            "founding": founding,
+            "claim": claim_uid,
+            "founding": founding_uid,
         }
         try:
             await trio.to_thread.run_sync(write_small_file, self._file, origin)
@@ -80,7 +80,7 @@ class OwnVolume:
     async def find_founding(self) -> Object:
         """Returns the cluster's ``NAME-founding`` config map, or an empty dict if it cannot be read
         quickly."""
-        return await self._find(path_of("v1", "configmaps", self._namespace, self._founding))
+        return await self._find(path_of("v1", "configmaps", self._namespace, self._founding_map_name))
 
     async def refuse_copy(self, founding: Object) -> None:
         """Raises Failure if the volume is a harmful copy, unless an administrator has accepted it."""
@@ -91,10 +91,12 @@ class OwnVolume:
             return
         if origin is None or (origin["namespace"] == self._namespace and not origin["claim"]):
             return
-        claim = await self._find(self._claim) if founding else {}
+        claim = await self._find(self._claim_path) if founding else {}
         is_new_claim = origin["claim"] not in ("", _uid(claim))
-        elsewhere = [address for address in origin.get("addresses", []) if address not in self._addresses]
-        if origin["namespace"] != self._namespace and await _any_listens(elsewhere):
+        other_addresses = [
+            address for address in origin.get("addresses", []) if address not in self._addresses
+        ]
+        if origin["namespace"] != self._namespace and await _can_connect_to_any(other_addresses):
             problem = (
                 f"is from the namespace {origin['namespace']}, and would disturb the cluster that runs "
                 "there: delete the claims here, and restore a backup with restore.claimName"
@@ -111,23 +113,23 @@ class OwnVolume:
             patch = json.dumps({"data": {self._pod: consent}})
             raise Failure(
                 f"the volume of {self._pod} {problem}. If it was only moved while its node was stopped, run "
-                f"`kubectl -n {self._namespace} patch configmap {self._founding} -p '{patch}'`"
+                f"`kubectl -n {self._namespace} patch configmap {self._founding_map_name} -p '{patch}'`"
             )
 
     async def _find(self, path: str) -> Object:
         """Returns the object at an API path, or an empty dict if it is missing or cannot be read quickly."""
         try:
-            with trio.fail_after(_ASKING_S):
+            with trio.fail_after(_QUERY_TIMEOUT_S):
                 return await self._api.find(path) or {}
         except (ApiError, Unreachable, trio.TooSlowError) as error:
             notice(f"cannot read {path}: {str(error) or 'no answer'}")
             return {}
 
 
-async def _any_listens(addresses: list[list[Any]]) -> bool:
+async def _can_connect_to_any(addresses: list[list[Any]]) -> bool:
     """Whether this pod can connect to any ``[host, port]``."""
     for host, port in addresses:
-        with trio.move_on_after(_ASKING_S):
+        with trio.move_on_after(_QUERY_TIMEOUT_S):
             try:
                 async with await trio.open_tcp_stream(host, port):
                     return True
@@ -136,8 +138,8 @@ async def _any_listens(addresses: list[list[Any]]) -> bool:
     return False
 
 
-def _uid(found: Object) -> str:
-    return str(found.get("metadata", {}).get("uid", ""))
+def _uid(manifest: Object) -> str:
+    return str(manifest.get("metadata", {}).get("uid", ""))
 
 
 def _is_restored(claim: Object) -> bool:

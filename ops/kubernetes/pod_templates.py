@@ -12,7 +12,7 @@ from quorate.ops.kubernetes.api import Object
 
 _HOST: Final = "kubernetes.io/hostname"
 _ZONE: Final = "topology.kubernetes.io/zone"
-_COPIED: Final = ("imagePullSecrets", "nodeSelector", "tolerations", "priorityClassName")
+_COPIED_FIELDS: Final = ("imagePullSecrets", "nodeSelector", "tolerations", "priorityClassName")
 _USER_ID: Final = 7400
 _POD_SECURITY: Final = {
     "fsGroup": _USER_ID,
@@ -22,7 +22,7 @@ _POD_SECURITY: Final = {
     "runAsUser": _USER_ID,
     "seccompProfile": {"type": "RuntimeDefault"},
 }
-_SECURITY: Final = {
+_CONTAINER_SECURITY: Final = {
     "allowPrivilegeEscalation": False,
     "capabilities": {"drop": ["ALL"]},
     "readOnlyRootFilesystem": True,
@@ -34,14 +34,14 @@ def pod_template(spec: Object, metadata: Object, pod: Object) -> Object:
     applied. Those settings cannot override the labels and annotations in ``metadata``."""
     labels = {**spec.get("commonLabels", {}), **spec.get("podLabels", {})}
     labels.pop("app.kubernetes.io/name", None)  # With the selector's labels, a backup would count as a node.
-    merged = {"labels": {**labels, **metadata["labels"]}}
+    merged_metadata = {"labels": {**labels, **metadata["labels"]}}
     if annotations := {**spec.get("podAnnotations", {}), **metadata.get("annotations", {})}:
-        merged["annotations"] = annotations
+        merged_metadata["annotations"] = annotations
     return {
-        "metadata": merged,
+        "metadata": merged_metadata,
         "spec": {
             **pod,
-            **{name: spec[name] for name in _COPIED if spec.get(name)},
+            **{name: spec[name] for name in _COPIED_FIELDS if spec.get(name)},
             "securityContext": spec.get("podSecurityContext") or _POD_SECURITY,
             "containers": [_container(spec, container) for container in pod["containers"]],
             "volumes": [*pod["volumes"], *spec.get("extraVolumes", ())],
@@ -51,16 +51,19 @@ def pod_template(spec: Object, metadata: Object, pod: Object) -> Object:
 
 def _container(spec: Object, container: Object) -> Object:
     extra = spec.get("extraEnv", ())
-    replaced = {variable["name"] for variable in extra}
+    overridden_names = {variable["name"] for variable in extra}
     return {
         **container,
-        "env": [*(variable for variable in container["env"] if variable["name"] not in replaced), *extra],
-        "securityContext": spec.get("securityContext") or _SECURITY,
+        "env": [
+            *(variable for variable in container["env"] if variable["name"] not in overridden_names),
+            *extra,
+        ],
+        "securityContext": spec.get("securityContext") or _CONTAINER_SECURITY,
         "volumeMounts": [*container["volumeMounts"], *spec.get("extraVolumeMounts", ())],
     }
 
 
-def spreading(spec: Object, labels: dict[str, str]) -> Object:
+def spread_fields(spec: Object, labels: dict[str, str]) -> Object:
     """The fields that spread the pods with these labels over hosts and zones.
 
     Spread constraints are not enough: the scheduler skips them all for a host without a zone label."""

@@ -6,7 +6,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from quorate.ops.backups.restoring import newest
+from quorate.ops.backups.restoring import find_newest
 from quorate.ops.backups.retention import backups_in
 from quorate.ops.cli.exits import Failure
 from quorate.shards.logs import log
@@ -21,7 +21,7 @@ def choose_backup(data: Path, backup: Path) -> Path:
         if not backup.exists():
             names = ", ".join(path.name for path in backups_in(backup.parent)) or "none"
             raise Failure(f"there is no backup {backup}: set restore.file to one of these: {names}")
-        chosen = newest(backup)
+        chosen = find_newest(backup)
         data.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_small_file(data / _FILE, {"file": chosen.name})
     except OSError as error:
@@ -50,7 +50,7 @@ def is_restored(data: Path, backup: Path, *, is_running: bool) -> bool:
         # A Helm rollback brings an old request back.
         return not name or name == backup.name or backup.is_dir()
     try:
-        chosen = newest(backup)
+        chosen = find_newest(backup)
         if name is None:  # 0.9.0 recorded nothing, and always restored the newest backup.
             return backup.is_dir() and chosen.stat().st_mtime <= (data / "admission").stat().st_mtime
     except (Failure, OSError):

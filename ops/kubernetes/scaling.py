@@ -9,7 +9,7 @@ from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import host_of_node
 
 
-class Seen(NamedTuple):
+class ObservedState(NamedTuple):
     """The observed state of a cluster, from Kubernetes and from the cluster's own nodes."""
 
     name: str
@@ -38,53 +38,58 @@ class Step(NamedTuple):
     none."""
 
 
-def next_step(seen: Seen, wanted: int) -> Step:
+def next_step(observed: ObservedState, desired_replicas: int) -> Step:
     """Returns the next scaling step. It adds or removes one pod at a time, and only while the cluster is
     healthy without that pod. A pod that has not finished leaving is brought back at once on a scale-up, since
     the cluster may need it to recover."""
-    gone = _leftover(seen)
-    if wanted > seen.replicas and (seen.pods > seen.replicas or gone == f"{seen.name}-{seen.replicas}"):
-        return Step(seen.replicas + 1)
-    if seen.pods > seen.replicas:
-        return Step(seen.replicas, f"{seen.name}-{seen.replicas} hands its data to other nodes; see its log")
-    if gone:
-        return Step(seen.replicas, f"{gone} is still leaving the cluster", gone)
-    if seen.replicas == wanted:
-        return Step(wanted)
-    grows = wanted > seen.replicas
-    problem = _problem(seen, None if grows else f"{seen.name}-{seen.replicas - 1}")
+    leftover_node = _find_leftover_node(observed)
+    if desired_replicas > observed.replicas and (
+        observed.pods > observed.replicas or leftover_node == f"{observed.name}-{observed.replicas}"
+    ):
+        return Step(observed.replicas + 1)
+    if observed.pods > observed.replicas:
+        return Step(
+            observed.replicas,
+            f"{observed.name}-{observed.replicas} hands its data to other nodes; see its log",
+        )
+    if leftover_node:
+        return Step(observed.replicas, f"{leftover_node} is still leaving the cluster", leftover_node)
+    if observed.replicas == desired_replicas:
+        return Step(desired_replicas)
+    is_growing = desired_replicas > observed.replicas
+    problem = _find_blocker(observed, None if is_growing else f"{observed.name}-{observed.replicas - 1}")
     if problem:
-        return Step(seen.replicas, problem)
-    return Step(seen.replicas + (1 if grows else -1))
+        return Step(observed.replicas, problem)
+    return Step(observed.replicas + (1 if is_growing else -1))
 
 
-def _leftover(seen: Seen) -> str:
+def _find_leftover_node(observed: ObservedState) -> str:
     """Returns the name of a member whose pod was scaled away before it could leave the cluster, or an empty
     string."""
-    if seen.cluster is None:
+    if observed.cluster is None:
         return ""
-    for node in seen.cluster["nodes"]:
+    for node in observed.cluster["nodes"]:
         name = host_of_node(node["name"])
-        own, _, ordinal = name.rpartition("-")
-        has_pod = own != seen.name or not ordinal.isdecimal() or int(ordinal) < seen.replicas
+        set_name, _, ordinal = name.rpartition("-")
+        has_pod = set_name != observed.name or not ordinal.isdecimal() or int(ordinal) < observed.replicas
         if not has_pod and not node["connected"]:
             return name
     return ""
 
 
-def _problem(seen: Seen, leaving: str | None) -> str:
+def _find_blocker(observed: ObservedState, leaving: str | None) -> str:
     """Returns why the cluster should not be scaled now, or an empty string if it may be. The pod named
     ``leaving`` may be down."""
-    if seen.cluster is None:
+    if observed.cluster is None:
         return "no node answers"
-    for ordinal in range(seen.replicas):
-        name = f"{seen.name}-{ordinal}"
-        if name != leaving and not seen.is_up(name):
+    for ordinal in range(observed.replicas):
+        name = f"{observed.name}-{ordinal}"
+        if name != leaving and not observed.is_up(name):
             return f"{name} is not up"
-    if leaving is None and seen.ready < seen.replicas:
-        return f"{seen.ready} of {seen.replicas} pods are ready"
-    if seen.cluster["paused"]:
+    if leaving is None and observed.ready < observed.replicas:
+        return f"{observed.ready} of {observed.replicas} pods are ready"
+    if observed.cluster["paused"]:
         return "the balancer is paused: run `quorate resume`"
-    if seen.cluster["changing_groups"] or seen.cluster["balancing"]:
+    if observed.cluster["changing_groups"] or observed.cluster["balancing"]:
         return "replicas are on their way between nodes"
     return ""

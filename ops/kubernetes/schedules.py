@@ -19,7 +19,7 @@ _MACROS: Final = {
 }
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-_ANY: Final = frozenset(("*", "?", "*/1", "?/1"))
+_WILDCARDS: Final = frozenset(("*", "?", "*/1", "?/1"))
 _AHEAD_OF_UTC_MAX: Final = timedelta(hours=14)
 _BEHIND_UTC_MAX: Final = timedelta(hours=12)
 
@@ -33,18 +33,23 @@ def has_missed_a_day(schedule: str, last: datetime, now: datetime) -> bool:
 
 def _runs_on(schedule: str, day: date) -> bool:
     days, months, weekdays = _MACROS.get(schedule, schedule).lower().split()[-3:]
-    matches = day.day in _values(days, 1, 31), day.isoweekday() % 7 in _values(weekdays, 0, 6, _WEEKDAYS)
+    matches = (
+        day.day in _parse_field(days, 1, 31),
+        day.isoweekday() % 7 in _parse_field(weekdays, 0, 6, _WEEKDAYS),
+    )
     # If a schedule restricts both the day of the month and that of the week, either is enough.
-    restricts_both = _ANY.isdisjoint(f"{days},{weekdays}".split(","))
-    return day.month in _values(months, 1, 12, _MONTHS) and (any(matches) if restricts_both else all(matches))
+    restricts_both = _WILDCARDS.isdisjoint(f"{days},{weekdays}".split(","))
+    return day.month in _parse_field(months, 1, 12, _MONTHS) and (
+        any(matches) if restricts_both else all(matches)
+    )
 
 
-def _values(field: str, lowest: int, highest: int, names: tuple[str, ...] = ()) -> set[int]:
+def _parse_field(field: str, lowest: int, highest: int, names: tuple[str, ...] = ()) -> set[int]:
     """The numbers in a field such as ``1,10-20/2`` or ``mon-fri``."""
     values: set[int] = set()
     for part in filter(None, field.split(",")):
         span, _, step = part.partition("/")
-        words = [str(lowest), str(highest)] if span[0] in _ANY else span.split("-")
+        words = [str(lowest), str(highest)] if span[0] in _WILDCARDS else span.split("-")
         ends = [names.index(word) + lowest if word in names else int(word) for word in words]
         last = highest if step and len(ends) == 1 else ends[-1]
         values.update(range(ends[0], last + 1, int(step or 1)))

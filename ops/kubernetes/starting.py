@@ -18,34 +18,34 @@ import trio
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
-from quorate.ops.kubernetes.cluster_client import insist
-from quorate.ops.kubernetes.leaving import stay
-from quorate.ops.kubernetes.lineage import CLUSTER, FOUNDERS, may_serve, read_lineage
+from quorate.ops.kubernetes.cluster_client import retry_until_done
+from quorate.ops.kubernetes.leaving import cancel_removal
+from quorate.ops.kubernetes.lineage import CLUSTER_KEY, FOUNDERS_KEY, may_serve, read_lineage
 from quorate.ops.kubernetes.own_volume import OwnVolume
-from quorate.ops.kubernetes.pods import Place
-from quorate.ops.nodes.host_processes import Plan, answering
+from quorate.ops.kubernetes.pods import PodIdentity
+from quorate.ops.nodes.host_processes import Plan, serve_health
 from quorate.ops.nodes.hosts import parse_address
-from quorate.ops.nodes.options import Options, merge, up_to
+from quorate.ops.nodes.options import Options, merge, number_parser
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.shards.logs import log
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
-from quorate.shards.storage.store.directory import further_with_data, may_be_last_copy
+from quorate.shards.storage.store.directory import find_extra_node_stores, may_be_last_copy
 from quorate.shards.storage.store.set_aside import delete_store
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file
 
 PAUSE_S: Final = 2.0
 _CHECK_S: Final = 15.0
 """How often a pod checks that no restored or recovered cluster has replaced its own."""
-_ASKING_NODE_S: Final = 60.0
+_OWN_NODE_TIMEOUT_S: Final = 60.0
 """Seconds for which a pod tries to reach its own node. DNS may still have the pod's previous address for 30
 s."""
-FOUNDED: Final = "founded"
+FOUNDED_KEY: Final = "founded"
 """The config map key that records that the cluster has been bootstrapped."""
-RESTORE: Final = "restore"
+RESTORE_KEY: Final = "restore"
 """The key under which the controller records the backup that the cluster began with."""
 _PREPARING: Final = {"cluster": "the node is being prepared; its log says more"}
-IF_NOT_NEEDED: Final = (
+UNUSABLE_VOLUME_ADVICE: Final = (
     "if `quorate status` in another pod shows a leader for every group, delete this pod's claim and the pod, "
     "and the node joins again; otherwise keep the volume, and see `quorate recover --help`"
 )
@@ -82,7 +82,9 @@ def read_volume(data: Path) -> Volume:
             read_small_file(data / name) for name in ("store", "founding", "admission", "removed")
         )
     except (SmallFileDamaged, ValueError, OSError) as error:
-        raise Failure(f"cannot read {data}: {error}. The volume may be damaged: {IF_NOT_NEEDED}") from None
+        raise Failure(
+            f"cannot read {data}: {error}. The volume may be damaged: {UNUSABLE_VOLUME_ADVICE}"
+        ) from None
     return Volume(
         b"" if store is None else bytes.fromhex(store["id"]),
         () if founding is None else tuple(sorted(founding["stores"])),
@@ -100,10 +102,10 @@ class Scale(NamedTuple):
     """Whether the cluster exists."""
 
 
-class Start:
+class NodeStartup:
     """The startup steps of one pod's node: bootstrap a cluster, join it, or restart from the volume."""
 
-    def __init__(self, api: Api, namespace: str, place: Place, options: Options, founders: int) -> None:
+    def __init__(self, api: Api, namespace: str, place: PodIdentity, options: Options, founders: int) -> None:
         """``options`` has the node's settings, including its directory, but not its name, initial members or
         join addresses."""
         self._api: Final = api
@@ -122,31 +124,33 @@ class Start:
         join. An empty volume is filled from ``backup`` if there is no cluster yet. With ``strict``, a volume
         that has other data than ``backup`` is refused. Raises Failure."""
         place = self._place
-        given: dict[str, Any] = {
+        node_settings: dict[str, Any] = {
             "name": place.name,
             "advertise": f"{place.host(place.ordinal)}:{self._client_port}",
         }
         volume = await trio.to_thread.run_sync(read_volume, self._data)
-        further = await trio.to_thread.run_sync(further_with_data, self._data)
+        extra_directories = await trio.to_thread.run_sync(find_extra_node_stores, self._data)
         if volume.is_removed and may_be_last_copy(self._data):
             raise Failure(
                 f"the cluster has replaced {place.name}, but its volume may have the last copy of a group: "
-                f"{IF_NOT_NEEDED}"
+                f"{UNUSABLE_VOLUME_ADVICE}"
             )
         # Otherwise the node would also ask the cluster to give up the stores of the pod's other processes.
-        if further and not volume.store_id:
+        if extra_directories and not volume.store_id:
             raise Failure(
-                f"{self._data} has no store, but {further[0]} may have the last copy of a group: "
-                f"{IF_NOT_NEEDED}"
+                f"{self._data} has no store, but {extra_directories[0]} may have the last copy of a group: "
+                f"{UNUSABLE_VOLUME_ADVICE}"
             )
         # The pod's other processes may still have to hand their replicas over. The pod restarts when they
         # have.
-        if volume.is_removed and not further:
+        if volume.is_removed and not extra_directories:
             # The pod left the cluster and was scaled up again later, so its previous data is useless.
             notice(f"{place.name} was removed from the cluster and is wanted again: it joins as a new node")
-            kept = await trio.to_thread.run_sync(lambda: delete_store(self._data, for_new_node=True))
-            if kept is not None:
-                notice(f"files that were not the node's are now in {kept}")
+            foreign_files_dir = await trio.to_thread.run_sync(
+                lambda: delete_store(self._data, for_new_node=True)
+            )
+            if foreign_files_dir is not None:
+                notice(f"files that were not the node's are now in {foreign_files_dir}")
             volume = Volume()
         if volume.is_member:
             await self._check_volume(backup, strict=strict)
@@ -155,15 +159,15 @@ class Start:
             # this pod from starting.
             if (self._options.replicas or 0) > len(volume.founders):
                 notice(f"replicas = {self._options.replicas} changes nothing, since the cluster exists")
-                given["replicas"] = len(volume.founders)
-            return {**given, "cluster": self._cluster(volume.founders)}
+                node_settings["replicas"] = len(volume.founders)
+            return {**node_settings, "cluster": self._peer_addresses(volume.founders)}
         if volume.has_joined:
-            return given
+            return node_settings
         # Answer health probes meanwhile: after some minutes, Kubernetes would kill a pod that is silent while
         # it waits for others or restores a backup.
         health = None if self._options.health is None else parse_address(self._options.health, "health")
-        async with answering(health, [place.host(place.ordinal)], lambda: _PREPARING):
-            return {**given, **await self._place_in_cluster(volume, backup)}
+        async with serve_health(health, [place.host(place.ordinal)], lambda: _PREPARING):
+            return {**node_settings, **await self._bootstrap_or_join_options(volume, backup)}
 
     async def _check_volume(self, backup: Path | None, *, strict: bool) -> None:
         """Raises Failure if a member's volume has other data than this pod is meant to serve."""
@@ -173,7 +177,7 @@ class Start:
         recorded = record.get("data") or {}
         await self.volume.refuse_copy(record)
         if not may_serve(await trio.to_thread.run_sync(read_lineage, self._data), recorded):
-            patch = json.dumps({"data": {CLUSTER: None, FOUNDERS: None}})
+            patch = json.dumps({"data": {CLUSTER_KEY: None, FOUNDERS_KEY: None}})
             raise Failure(
                 f"the volume of {pod} is left from another cluster. If you do not need its data, delete the "
                 f"claim data-{pod} and the pod. To run that cluster instead, stop all pods, remove the "
@@ -183,8 +187,8 @@ class Start:
         if backup is None:
             await trio.to_thread.run_sync(forget_backup, self._data)
             return
-        is_running = FOUNDED in recorded
-        if not record or (is_running and RESTORE in recorded):
+        is_running = FOUNDED_KEY in recorded
+        if not record or (is_running and RESTORE_KEY in recorded):
             # Either the API server is down, which must not block a member, or the controller reports the
             # ignored restore.
             return
@@ -201,28 +205,28 @@ class Start:
                 backup=str(backup),
             )
 
-    async def _place_in_cluster(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
+    async def _bootstrap_or_join_options(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
         """Returns the settings for a node that has no cluster yet: the initial members, or the members to
         join. If it restores ``backup`` instead, returns an empty dict. Raises Failure."""
         place = self._place
-        scale = await self._scale()
+        scale = await self._fetch_scale()
         if scale.founded or place.ordinal >= self._founders:
             count = max(scale.replicas, self._founders)
-            if not place.others(count):
+            if not place.other_ordinals(count):
                 raise Failure(
                     f"{place.name} was the only node, and its volume is empty now, so the cluster's data is "
                     f"lost; delete the config map {self._record_name} to begin anew, perhaps with a backup"
                 )
             if scale.founded:
                 await self._replace_lost(volume, count)
-            join = ",".join(f"{place.host(one)}:{self._peer_port}" for one in place.others(count))
+            join = ",".join(f"{place.host(one)}:{self._peer_port}" for one in place.other_ordinals(count))
             return {"join": join}
         if backup is not None:
             await trio.to_thread.run_sync(self._restore, backup)
             return {}
-        return {"cluster": self._cluster([place.pod(one) for one in range(self._founders)])}
+        return {"cluster": self._peer_addresses([place.pod(one) for one in range(self._founders)])}
 
-    def _cluster(self, names: Iterable[str]) -> dict[str, str]:
+    def _peer_addresses(self, names: Iterable[str]) -> dict[str, str]:
         ordinals = {name: int(name.rpartition("-")[2]) for name in names}
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 
@@ -235,14 +239,16 @@ class Start:
         if self._founders > 1:
             raise Failure("--restore needs --founders 1: the other nodes join the restored one")
         options = self._options
-        replicas = None if options.replicas is None else up_to(NODES_MAX)(options.replicas, "replicas")
+        replicas = (
+            None if options.replicas is None else number_parser(NODES_MAX)(options.replicas, "replicas")
+        )
         restore(
             choose_backup(self._data, backup),
             self._data,
             name=self._place.name,
-            groups=None if options.groups == "auto" else options.parsed("groups"),
+            groups=None if options.groups == "auto" else options.parse_option("groups"),
             replicas=replicas,
-            ordering=options.parsed("ordering"),
+            ordering=options.parse_option("ordering"),
         )
 
     # --- What Kubernetes and the cluster know ---------------------------------------------------------------
@@ -252,18 +258,18 @@ class Start:
         return f"{self._place.stateful_set}-founding"
 
     @property
-    def _record(self) -> str:
+    def _record_path(self) -> str:
         return path_of("v1", "configmaps", self._namespace, self._record_name)
 
-    async def _scale(self) -> Scale:
+    async def _fetch_scale(self) -> Scale:
         """Reads the stateful set and its config map, retrying until the API server answers. Raises Failure if
         it refuses."""
         path = path_of("apps/v1", "statefulsets", self._namespace, self._place.stateful_set)
         while True:
             try:
-                found = await self._api.request("GET", path)
-                record = await self._api.request("GET", self._record)
-                return Scale(found["spec"]["replicas"], FOUNDED in (record.get("data") or {}))
+                stateful_set = await self._api.request("GET", path)
+                record = await self._api.request("GET", self._record_path)
+                return Scale(stateful_set["spec"]["replicas"], FOUNDED_KEY in (record.get("data") or {}))
             except ApiError as error:
                 if not error.is_temporary:
                     text = f"the API server refuses what a new node needs to know: {error}"
@@ -278,36 +284,38 @@ class Start:
         once the node serves."""
         while True:
             try:
-                record = await self._api.request("GET", self._record)
-                if FOUNDED not in (record.get("data") or {}):
-                    await self._api.merge(self._record, {"data": {FOUNDED: "true"}})
+                record = await self._api.request("GET", self._record_path)
+                if FOUNDED_KEY not in (record.get("data") or {}):
+                    await self._api.merge(self._record_path, {"data": {FOUNDED_KEY: "true"}})
                 await self.volume.record(record)
                 return
             except (ApiError, Unreachable) as error:
                 log.warning("cannot record that the cluster exists", reason=str(error))
             await trio.sleep(PAUSE_S)
 
-    async def stay(self) -> None:
+    async def undo_scale_down(self) -> None:
         """Undoes a scale-down that the pod has not finished. Call it when the node serves."""
-        await stay(self._place, self._client_port, self._tls)
+        await cancel_removal(self._place, self._client_port, self._tls)
 
-    async def until_superseded(self) -> None:
+    async def wait_until_superseded(self) -> None:
         """Records which cluster the pods serve. Returns only when the config map names another cluster."""
         lineage = await trio.to_thread.run_sync(read_lineage, self._data)
-        if CLUSTER not in lineage:
+        if CLUSTER_KEY not in lineage:
             lineage |= await self._ask_for_id()
         is_recorded = False
         while True:
             try:
-                record = await self._api.request("GET", self._record)
+                record = await self._api.request("GET", self._record_path)
                 recorded = record.get("data") or {}
                 if not may_serve(lineage, recorded):
                     return
                 # `helm upgrade --force` empties the map, and an empty volume could then bootstrap a cluster.
-                wanted = {**lineage, FOUNDED: "true"}
-                if wanted.keys() - recorded.keys() or not (is_recorded or wanted.items() <= recorded.items()):
-                    unchanged = {"resourceVersion": record["metadata"]["resourceVersion"]}
-                    await self._api.merge(self._record, {"metadata": unchanged, "data": wanted})
+                desired = {**lineage, FOUNDED_KEY: "true"}
+                if desired.keys() - recorded.keys() or not (
+                    is_recorded or desired.items() <= recorded.items()
+                ):
+                    version_check = {"resourceVersion": record["metadata"]["resourceVersion"]}
+                    await self._api.merge(self._record_path, {"metadata": version_check, "data": desired})
                 is_recorded = True
             except (ApiError, Unreachable) as error:
                 log.info("cannot check which cluster the pods serve", reason=str(error))
@@ -322,19 +330,19 @@ class Start:
         async def ask(client: Client) -> bool:
             shard_map = await client.shard_map()
             if any(node.store_id == volume.store_id for node in shard_map.nodes.values()):
-                answer[CLUSTER] = shard_map.cluster_id.hex()
+                answer[CLUSTER_KEY] = shard_map.cluster_id.hex()
             return bool(answer)
 
         address = f"{self._place.host(self._place.ordinal)}:{self._client_port}"
-        with trio.move_on_after(_ASKING_NODE_S):
-            await insist([address], self._tls, "cannot read the cluster's id yet", ask)
+        with trio.move_on_after(_OWN_NODE_TIMEOUT_S):
+            await retry_until_done([address], self._tls, "cannot read the cluster's id yet", ask)
         return answer
 
     async def _replace_lost(self, volume: Volume, count: int) -> None:
         """Makes this node replace a lost node of the same name. If the cluster has a node of this name with
         another store, that store was on a lost volume."""
         place = self._place
-        addresses = [f"{place.host(one)}:{self._client_port}" for one in place.others(count)]
+        addresses = [f"{place.host(one)}:{self._client_port}" for one in place.other_ordinals(count)]
 
         async def replace(client: Client) -> bool:
             shard_map = await client.shard_map()
@@ -344,24 +352,26 @@ class Start:
                 notice(f"the volume of {place.name} is empty: it takes the place of the node that was there")
             return True
 
-        await insist(addresses, self._tls, f"{place.name} cannot take its previous place yet", replace)
+        await retry_until_done(
+            addresses, self._tls, f"{place.name} cannot take its previous place yet", replace
+        )
 
 
-async def run(start: Start, options: Options, backup: Path | None, *, strict: bool = False) -> int:
+async def run(start: NodeStartup, options: Options, backup: Path | None, *, strict: bool = False) -> int:
     """Starts the node and runs it until a signal. Returns the exit code. Raises Failure."""
     plan = Plan(merge(Options(**await start.options(backup, strict=strict)), options))
     sys.stderr.flush()
 
-    async def served() -> None:
+    async def on_serving() -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(start.stay)
+            nursery.start_soon(start.undo_scale_down)
             await start.record()
             # Keep checking: the check before the start passes if two clusters start at once, or if the API
             # server is down.
-            await start.until_superseded()
+            await start.wait_until_superseded()
             notice("stopping: the volume is left from another cluster than the one that the other pods serve")
             signal.raise_signal(signal.SIGTERM)
 
-    code = await plan.run(until_eof=False, served=served)
+    code = await plan.run(until_eof=False, served=on_serving)
     await start.volume.record_stop()
     return code

@@ -9,48 +9,48 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.ops.kubernetes.api import Api, Object, path_of
-from quorate.ops.kubernetes.claims import protection
+from quorate.ops.kubernetes.claims import no_prune_patch
 from quorate.ops.kubernetes.objects import GROUP, replicas_of, selector
-from quorate.ops.kubernetes.ownership import Conflict, change, labels_of
+from quorate.ops.kubernetes.ownership import Conflict, labels_of, patch_if_unchanged
 from quorate.ops.kubernetes.watching import key_of
 
 PODS_ANNOTATION: Final = f"{GROUP}/pods"
-_RECORDING_CLAIMS: Final = 3
+_ANNOTATED_CLAIMS: Final = 3
 """The number of claims, counted from the first, that carry the pod count annotation. It is on several, since
 one claim may be lost."""
 
 
 async def record_size(api: Api, cluster: Object, pods: int) -> None:
     """Records the number of pods of a cluster that has been bootstrapped."""
-    for claim in await _claims(api, cluster, _RECORDING_CLAIMS):
-        if _is_own(claim, cluster) and _recorded_size(claim) != pods:
-            await change(api, claim, {"metadata": {"annotations": {PODS_ANNOTATION: str(pods)}}})
+    for claim in await _fetch_claims(api, cluster, _ANNOTATED_CLAIMS):
+        if _is_cluster_claim(claim, cluster) and _recorded_size(claim) != pods:
+            await patch_if_unchanged(api, claim, {"metadata": {"annotations": {PODS_ANNOTATION: str(pods)}}})
 
 
 async def protect_claims(api: Api, cluster: Object, pods: int) -> None:
     """Protects the pods' claims from pruning. Nodes of 0.9.0 do not do that themselves."""
-    for claim in await _claims(api, cluster, pods):
-        if _is_own(claim, cluster) and (changes := protection(claim)):
-            await change(api, claim, changes)
+    for claim in await _fetch_claims(api, cluster, pods):
+        if _is_cluster_claim(claim, cluster) and (changes := no_prune_patch(claim)):
+            await patch_if_unchanged(api, claim, changes)
 
 
 async def previous_size(api: Api, cluster: Object) -> int:
     """Returns the number of pods that the cluster on the existing volumes needs, or 0 if the volumes hold no
     known cluster. Raises :class:`Conflict` if a pod would mount the claim of another application."""
-    wanted = replicas_of(cluster["spec"])
-    claims = await _claims(api, cluster, max(wanted, _RECORDING_CLAIMS))
+    desired_replicas = replicas_of(cluster["spec"])
+    claims = await _fetch_claims(api, cluster, max(desired_replicas, _ANNOTATED_CLAIMS))
     for claim in claims:
         labels = labels_of(claim)  # A claim that an administrator has prepared names no application.
         if labels.get("app.kubernetes.io/name", labels.get("app", "quorate")) != "quorate":
             raise Conflict(claim, cluster, "label the claim app.kubernetes.io/name=quorate to use it")
-    own = [claim for claim in claims if _is_own(claim, cluster)]
-    if recorded := max(map(_recorded_size, own), default=0):
-        return max(recorded, min(wanted, len(own)))
+    own_claims = [claim for claim in claims if _is_cluster_claim(claim, cluster)]
+    if recorded_size := max(map(_recorded_size, own_claims), default=0):
+        return max(recorded_size, min(desired_replicas, len(own_claims)))
     # Earlier releases recorded nothing. A cluster from a backup gets a second pod only once it serves.
-    return wanted if cluster["spec"].get("restore") and len(own) > 1 else 0
+    return desired_replicas if cluster["spec"].get("restore") and len(own_claims) > 1 else 0
 
 
-async def _claims(api: Api, cluster: Object, pods: int) -> list[Object]:
+async def _fetch_claims(api: Api, cluster: Object, pods: int) -> list[Object]:
     """Returns the existing claims of the first ``pods`` pods, except those being deleted."""
     namespace, name = key_of(cluster)
     claims = [
@@ -60,7 +60,7 @@ async def _claims(api: Api, cluster: Object, pods: int) -> list[Object]:
     return [claim for claim in claims if claim and not claim["metadata"].get("deletionTimestamp")]
 
 
-def _is_own(claim: Object, cluster: Object) -> bool:
+def _is_cluster_claim(claim: Object, cluster: Object) -> bool:
     """Whether a claim belongs to the cluster. This compares labels, since a stateful set gives its claims its
     selector's labels but no owner reference."""
     return selector(cluster["metadata"]["name"]).items() <= labels_of(claim).items()

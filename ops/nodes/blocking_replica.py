@@ -12,18 +12,18 @@ from weakref import WeakSet, ref
 import trio
 
 from quorate.ops.cli import logs
-from quorate.ops.nodes.replica import ReplicaConfig, checked_config
+from quorate.ops.nodes.replica import ReplicaConfig, load_config
 from quorate.primitives.public import publish
-from quorate.router.blocking.client import client_of
+from quorate.router.blocking.client import make_client
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.sessions import Sessions
-from quorate.router.blocking.waits import reached
+from quorate.router.blocking.waits import wait_interruptibly
 from quorate.router.client.client import attach
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.links.link import ByteLink, SocketLink
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.node.embedded.node_thread import NodeThread
-from quorate.shards.runtime.process.config import credentials_of
+from quorate.shards.runtime.process.config import load_credentials
 
 
 class Replica:
@@ -44,12 +44,12 @@ class Replica:
     """
 
     def __init__(self, config: ReplicaConfig | str | os.PathLike[str]) -> None:
-        checked, self._level = checked_config(config)
-        self._node: Final = NodeThread(checked)
-        self._config: Final = checked
+        node_config, self._level = load_config(config)
+        self._node: Final = NodeThread(node_config)
+        self._config: Final = node_config
         self._credentials: Credentials | None = None
         self._has_begun = False
-        self._process = 0
+        self._owner_pid = 0
         """The id of the process that runs the node."""
         self._sessions: Final[WeakSet[Sessions]] = WeakSet()
         """The sessions of the open clients. This tracks sessions rather than clients, because a handle may
@@ -63,10 +63,10 @@ class Replica:
     def __enter__(self) -> Self:
         if self._has_begun:
             raise RuntimeError("a Replica can be entered only once; create a new one")
-        self._has_begun, self._process = True, os.getpid()
+        self._has_begun, self._owner_pid = True, os.getpid()
         if self._level is not None:
             logs.configure(self._level)
-        self._credentials = credentials_of(self._config)
+        self._credentials = load_credentials(self._config)
         self._node.start()
         try:
             self._node.started.result()
@@ -82,7 +82,7 @@ class Replica:
         """Closes the clients and stops the node. Raises the error of a node that has failed."""
         for sessions in tuple(self._sessions):
             sessions.thread.close()
-        if os.getpid() != self._process:  # A forked child lacks the node's thread, and must not stop it.
+        if os.getpid() != self._owner_pid:  # A forked child lacks the node's thread, and must not stop it.
             return
         self._node.stop()
         self._node.join()
@@ -94,7 +94,7 @@ class Replica:
         """Waits until the node serves clients and every group with a local replica has a leader, which needs
         a majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
         self._check_running()
-        if not reached(lambda seconds: bool(wait([self._node.ready], seconds).done), timeout):
+        if not wait_interruptibly(lambda seconds: bool(wait([self._node.ready], seconds).done), timeout):
             raise TimeoutError(f"{self.name} was not ready after {timeout:g} s")
         self._node.ready.result()
 
@@ -120,7 +120,7 @@ class Replica:
             is_in_node=True,
         )
         connect()  # Raises ValueError now, not at the first call.
-        client = client_of(connect, namespace)
+        client = make_client(connect, namespace)
         self._sessions.add(client._sessions)
         self._node.ended.add_done_callback(partial(_end_client, ref(client._sessions)))
         return client
@@ -140,11 +140,11 @@ class Replica:
         return f"<replica {self.name} at {self._config.data}>"
 
 
-def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:
+def _end_client(sessions: ref[Sessions], node_ended: Future[None]) -> None:
     """Fails a client whose node has failed, because its calls would otherwise wait forever."""
-    found, failure = sessions(), ended.exception()
-    if found is not None and isinstance(failure, Exception):
-        found.thread.fail(failure)
+    live_sessions, failure = sessions(), node_ended.exception()
+    if live_sessions is not None and isinstance(failure, Exception):
+        live_sessions.thread.fail(failure)
 
 
 publish(Replica, module="quorate.blocking")

@@ -13,14 +13,14 @@ from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 import msgspec
 
 from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.toml_files import key_of, read_table
+from quorate.ops.cli.toml_files import normalize_key, read_table
 from quorate.ops.nodes.config import data_directory
 from quorate.ops.nodes.hosts import parse_address
-from quorate.ops.nodes.options import DECLARED, Options, flag_of
+from quorate.ops.nodes.options import DECLARED_OPTIONS, Options, flag_of
 
-_NOT_OFFERED: Final = frozenset({"http"})
+_RESERVED_KEYS: Final = frozenset({"http"})
 """Keys that are reserved for later releases."""
-_PATHS: Final = {flag_of(name) for name, option in DECLARED.items() if option.metavar == "FILE"}
+_PATH_KEYS: Final = {flag_of(name) for name, option in DECLARED_OPTIONS.items() if option.metavar == "FILE"}
 """Keys whose paths are relative to the file."""
 
 
@@ -30,32 +30,32 @@ def read_file(path: Path, *, with_data: bool = True) -> Options:
     path = path.expanduser()
     table = read_table(path)
     types = {flag_of(name): kind for name, kind in get_type_hints(Options).items()}
-    found: dict[str, Any] = {}
-    for written, value in table.items():
-        key = key_of(written)
-        if key in _NOT_OFFERED:
-            raise Failure(f"{path}: this release does not support {written!r}")
+    values: dict[str, Any] = {}
+    for raw_key, value in table.items():
+        key = normalize_key(raw_key)
+        if key in _RESERVED_KEYS:
+            raise Failure(f"{path}: this release does not support {raw_key!r}")
         if key not in types:
             nearest = difflib.get_close_matches(key, types, n=1, cutoff=0.0)[0]
-            raise Failure(f"{path}: unknown key {written!r}; did you mean {nearest!r}?")
-        if key in found:
+            raise Failure(f"{path}: unknown key {raw_key!r}; did you mean {nearest!r}?")
+        if key in values:
             raise Failure(f"{path}: {key!r} is given twice")
         if key == "cluster" and isinstance(value, dict):
             _check_nodes(path, value, types)
-        found[key] = _value(path, key, value, types[key])
+        values[key] = _convert_value(path, key, value, types[key])
     if not with_data:
-        found.pop("data", None)
-    elif found.get("data"):
-        found["data"] = str(data_directory(found["data"], path.parent))
-    for key in _PATHS & found.keys():
-        found[key] = str(path.parent / Path(found[key]).expanduser())
-    return msgspec.convert(found, Options)
+        values.pop("data", None)
+    elif values.get("data"):
+        values["data"] = str(data_directory(values["data"], path.parent))
+    for key in _PATH_KEYS & values.keys():
+        values[key] = str(path.parent / Path(values[key]).expanduser())
+    return msgspec.convert(values, Options)
 
 
 def _check_nodes(path: Path, nodes: dict[str, Any], types: dict[str, Any]) -> None:
     """Raises Failure for an option below ``[cluster]``: in TOML, every line below belongs to that table."""
     for name, value in nodes.items():
-        if key_of(name) not in types:
+        if normalize_key(name) not in types:
             continue
         try:  # If the value is an address, this is a node whose name happens to match an option.
             parse_address(value if isinstance(value, str) else "", name)
@@ -63,7 +63,7 @@ def _check_nodes(path: Path, nodes: dict[str, Any], types: dict[str, Any]) -> No
             raise Failure(f"{path}: {name!r} is below [cluster], which lists nodes; move it above") from None
 
 
-def _value(path: Path, key: str, value: Any, kind: Any) -> Any:
+def _convert_value(path: Path, key: str, value: Any, kind: Any) -> Any:
     """Converts a value to the type of its option; numbers and choices may have quotes or capitals."""
     choices = [choice for one in get_args(kind) if get_origin(one) is Literal for choice in get_args(one)]
     if isinstance(value, str) and (choices or str not in get_args(kind)):

@@ -9,18 +9,18 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.exits import Failure, UsageError, reported_as
 from quorate.ops.cli.program import Parameter
-from quorate.router.extras import how_to_add
+from quorate.router.extras import format_install_hint
 
 DatabaseUrl = Annotated[str, Parameter(metavar="URL")]
 Schema = Annotated[str, Parameter(metavar="NAME")]
-VARIABLE: Final = "QUORATE_DATABASE"
-SCHEMA: Final = "quorate"
-_SCHEMA: Final = re.compile(r"(?!pg_)[a-z0-9_][a-z0-9_-]{0,62}")
+DATABASE_VARIABLE: Final = "QUORATE_DATABASE"
+DEFAULT_SCHEMA: Final = "quorate"
+_SCHEMA_PATTERN: Final = re.compile(r"(?!pg_)[a-z0-9_][a-z0-9_-]{0,62}")
 
 
 def url_of_environment() -> str | None:
     """The URL in ``QUORATE_DATABASE``; None if that is not set, or empty."""
-    return os.environ.get(VARIABLE, "").strip() or None
+    return os.environ.get(DATABASE_VARIABLE, "").strip() or None
 
 
 def check_url(url: str) -> str:
@@ -32,7 +32,9 @@ def check_url(url: str) -> str:
     except ImportError as error:
         if "psycopg" not in f"{error.name} {error}" and "pq wrapper" not in str(error):
             raise
-        raise Failure(f"--database needs the driver for PostgreSQL: {how_to_add('postgres')}") from None
+        raise Failure(
+            f"--database needs the driver for PostgreSQL: {format_install_hint('postgres')}"
+        ) from None
     try:
         parse_url(url)
     except BadUrl as error:
@@ -40,22 +42,22 @@ def check_url(url: str) -> str:
     return url
 
 
-def check_schema(given: str | None) -> str:
+def check_schema(schema: str | None) -> str:
     """Validates a schema name and returns it in lower case, as SQL treats it. None means the default schema.
     Raises Failure."""
-    name = SCHEMA if given is None else given.strip().lower()
-    if not _SCHEMA.fullmatch(name):
+    name = DEFAULT_SCHEMA if schema is None else schema.strip().lower()
+    if not _SCHEMA_PATTERN.fullmatch(name):
         raise Failure(
-            f"--database-schema {given}: expected up to 63 letters, digits, '_' and '-', and no pg_ first"
+            f"--database-schema {schema}: expected up to 63 letters, digits, '_' and '-', and no pg_ first"
         )
     return name
 
 
 def directory_or_database(
-    directory: Path | None, url: str | None, schema: str | None, **of_directory: object
+    directory: Path | None, url: str | None, schema: str | None, **directory_options: object
 ) -> Path | tuple[str, str]:
-    """The directory of an offline command, or else its database's URL and schema. ``of_directory`` has the
-    options that need a directory. Raises UsageError."""
+    """The directory of an offline command, or else its database's URL and schema. ``directory_options`` has
+    the options that need a directory. Raises UsageError."""
     if directory is not None:
         if url is not None or schema is not None:
             raise UsageError("a directory belongs to a Raft node, and --database names a database: use one")
@@ -63,7 +65,7 @@ def directory_or_database(
     url = url_of_environment() if url is None else url
     if url is None:
         raise UsageError("DIR is missing: name a node's data directory, or a database with --database URL")
-    for flag, value in of_directory.items():
+    for flag, value in directory_options.items():
         if value:
             raise UsageError(f"--{flag} is for a Raft node's directory: leave it out with a database")
     with reported_as(UsageError, Failure):

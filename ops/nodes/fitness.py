@@ -58,7 +58,7 @@ LOG_BYTES: Final = 256 << 20
 SPACE_UNFIT: Final = 1 << 30
 """Less free disk space is rated unfit, since compactions need space before they free any."""
 
-_SYNC_S: Final = 2.0
+_SYNC_TEST_S: Final = 2.0
 _SYNCS_MIN: Final = 20
 _RECORD: Final = bytes(4096)
 _FILE_MAX: Final = 16 << 20
@@ -67,14 +67,14 @@ measurement."""
 _SPACE_DIVISOR: Final = 8
 """The test file takes at most the free space divided by this, since a node on the same disk may need the
 rest."""
-_PAUSES_S: Final = 1.5
+_PAUSE_TEST_S: Final = 1.5
 _NAP_S: Final = 0.001
 _STEPS_TIMED: Final = 200_000
-_LOST: Final = {
+_VOLATILE_FILESYSTEMS: Final = {
     "tmpfs": "it is in memory, and a restart of the host empties it: use a disk",
     "overlay": "it ends with the container: mount a volume",
 }
-_REMOTE: Final = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
+_NETWORK_FILESYSTEMS: Final = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _OWN_CGROUPS: Final = Path("/proc/self/cgroup")
 
@@ -112,16 +112,16 @@ class Measurements:
     """Free bytes on the disk."""
     filesystem: str
     python_build: str
-    """Whether Python was built with optimizations: a result of ``interpreter.optimization``."""
+    """Whether Python was built with optimizations: a result of ``interpreter.detect_optimization``."""
 
 
 def measure(folder: Path) -> Measurements:
     """Measures the host, and the disk of ``folder``. Blocks for a few seconds. Raises ``OSError``."""
-    clock, hardware = _clocks()
+    clock, hardware = _read_clocks()
     disk = os.statvfs(folder)
     syncs, pause = sync_times(folder), _longest_pause()
-    steps, clock_us = _speed()
-    clock_now, hardware_now = _clocks()
+    steps, clock_us = _measure_speed()
+    clock_now, hardware_now = _read_clocks()
     drift = (clock_now - clock) / (hardware_now - hardware) - 1
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return Measurements(
@@ -132,31 +132,31 @@ def measure(folder: Path) -> Measurements:
         clock_us=clock_us,
         drift=abs(drift),
         files=math.inf if hard == resource.RLIM_INFINITY else hard,
-        memory=_memory(),
+        memory=_available_memory(),
         space=disk.f_bavail * disk.f_frsize,
         filesystem=_filesystem(folder),
-        python_build=interpreter.optimization(),
+        python_build=interpreter.detect_optimization(),
     )
 
 
-def judge(host: Measurements, groups: int) -> list[Finding]:
+def rate_host(host: Measurements, groups: int) -> list[Finding]:
     """Returns findings on whether the host is fit for a node of ``groups`` groups."""
     return list(_findings(host, groups))
 
 
 def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
-    yield _synced(host.syncs_ms)
-    yield _kept(host.filesystem)
-    wanted = (groups + 1) * LOG_BYTES
-    yield judged(
+    yield _rate_disk_syncs(host.syncs_ms)
+    yield _rate_filesystem(host.filesystem)
+    needed_bytes = (groups + 1) * LOG_BYTES
+    yield rate_value(
         "free space",
-        _size(host.space),
+        _format_bytes(host.space),
         -host.space,
-        weak=-wanted,
+        weak=-needed_bytes,
         unfit=-SPACE_UNFIT,
-        reason=f"{groups} groups may need {_size(wanted)} for their logs alone",
+        reason=f"{groups} groups may need {_format_bytes(needed_bytes)} for their logs alone",
     )
-    yield judged(
+    yield rate_value(
         "pauses",
         f"up to {host.pause_ms:.0f} ms",
         host.pause_ms,
@@ -165,7 +165,7 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
         reason="followers replace a leader that is silent for 500 ms: something else takes the CPUs, perhaps "
         "another virtual machine",
     )
-    yield judged(
+    yield rate_value(
         "processors",
         f"{host.processors:g}",
         -host.processors,
@@ -173,7 +173,7 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
         unfit=-0.5,
         reason="a node uses one, and a second one for syncs and compactions",
     )
-    yield judged(
+    yield rate_value(
         "speed",
         f"{host.steps:.0f} million steps a second",
         -host.steps,
@@ -181,16 +181,16 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
         unfit=-STEPS_WEAK / 10,
         reason="a node serves less than half of the documented load",
     )
-    yield _built(host.python_build)
-    yield judged(
+    yield _rate_python_build(host.python_build)
+    yield rate_value(
         "memory",
-        "unknown" if host.memory == math.inf else _size(host.memory),
+        "unknown" if host.memory == math.inf else _format_bytes(host.memory),
         -host.memory,
         weak=-MEMORY_WEAK,
         unfit=-MEMORY_UNFIT,
         reason="a node with much data needs 300 MB, and the system some to cache its tables",
     )
-    yield judged(
+    yield rate_value(
         "clock rate",
         f"off by {100 * host.drift:.3f} %",
         host.drift,
@@ -198,7 +198,7 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
         unfit=DRIFT_UNFIT,
         reason="leases need clocks that agree to 2 %: correct the time service",
     )
-    yield judged(
+    yield rate_value(
         "clock",
         f"{host.clock_us:.2f} µs to read",
         host.clock_us,
@@ -207,7 +207,7 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
         reason="choose a faster clock source, such as tsc or kvm-clock",
     )
     clients = max(host.files - FILES_RESERVED, host.files / 4)
-    yield judged(
+    yield rate_value(
         "open files",
         "no limit" if host.files == math.inf else f"{host.files:.0f}",
         -clients,
@@ -217,11 +217,13 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
     )
 
 
-def judged(check: str, found: str, value: float, *, weak: float, unfit: float, reason: str) -> Finding:
+def rate_value(
+    check: str, measured_text: str, value: float, *, weak: float, unfit: float, reason: str
+) -> Finding:
     """Returns a finding for a value where less is better, by comparing it with the ``weak`` and ``unfit``
     limits. If more is better, callers negate the value and the limits."""
     verdict: Verdict = "unfit" if value > unfit else "weak" if value > weak else "fit"
-    return Finding(check, found, verdict, "" if verdict == "fit" else reason)
+    return Finding(check, measured_text, verdict, "" if verdict == "fit" else reason)
 
 
 def percentiles(times: Sequence[float]) -> tuple[float, float]:
@@ -230,36 +232,36 @@ def percentiles(times: Sequence[float]) -> tuple[float, float]:
     return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
 
 
-def _synced(times: Sequence[float]) -> Finding:
+def _rate_disk_syncs(times: Sequence[float]) -> Finding:
     if not times:
         return Finding("disk sync", "not measured", "unfit", "the disk has no space left: free some")
-    usual, slow = percentiles(times)
-    return judged(
+    median, p99 = percentiles(times)
+    return rate_value(
         "disk sync",
-        f"{usual:.2f} ms, 99th percentile {slow:.2f} ms",
-        slow,
+        f"{median:.2f} ms, 99th percentile {p99:.2f} ms",
+        p99,
         weak=SYNC_WEAK_MS,
         unfit=SYNC_UNFIT_MS,
         reason="every write waits for it: use a local SSD that nothing else writes to",
     )
 
 
-def _kept(filesystem: str) -> Finding:
-    if filesystem in _LOST:
-        return Finding("file system", filesystem, "unfit", _LOST[filesystem])
-    if filesystem in _REMOTE:
+def _rate_filesystem(filesystem: str) -> Finding:
+    if filesystem in _VOLATILE_FILESYSTEMS:
+        return Finding("file system", filesystem, "unfit", _VOLATILE_FILESYSTEMS[filesystem])
+    if filesystem in _NETWORK_FILESYSTEMS:
         reason = "an outage of the network stops the node: use a local disk"
         return Finding("file system", filesystem, "weak", reason)
     return Finding("file system", filesystem, "fit", "")
 
 
-def _built(python_build: str) -> Finding:
+def _rate_python_build(python_build: str) -> Finding:
     if python_build == interpreter.NOT_OPTIMIZED:
         return Finding("python build", python_build, "weak", interpreter.REMEDY)
     return Finding("python build", python_build, "fit", "")
 
 
-def _size(count: float) -> str:
+def _format_bytes(count: float) -> str:
     return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count / (1 << 20):.0f} MiB"
 
 
@@ -269,44 +271,44 @@ def _size(count: float) -> str:
 def sync_times(folder: Path) -> list[float]:
     """Repeatedly appends to a file and syncs it, as the write-ahead log does. Returns each sync's duration in
     ms. Ends early if the disk is full."""
-    found: list[float] = []
+    durations_ms: list[float] = []
     disk = os.statvfs(folder)
-    room = min(_FILE_MAX, disk.f_bavail * disk.f_frsize // _SPACE_DIVISOR)
-    if room < len(_RECORD):
-        return found
+    max_file_bytes = min(_FILE_MAX, disk.f_bavail * disk.f_frsize // _SPACE_DIVISOR)
+    if max_file_bytes < len(_RECORD):
+        return durations_ms
     sync = getattr(os, "fdatasync", os.fsync)
     try:
         with TemporaryFile(dir=folder, buffering=0) as file:
-            end = time.monotonic() + _SYNC_S
-            while len(found) < _SYNCS_MIN or time.monotonic() < end:
-                if file.tell() + len(_RECORD) > room:
+            end = time.monotonic() + _SYNC_TEST_S
+            while len(durations_ms) < _SYNCS_MIN or time.monotonic() < end:
+                if file.tell() + len(_RECORD) > max_file_bytes:
                     file.seek(0)
                     file.truncate()
-                began = time.monotonic()
+                started_at = time.monotonic()
                 file.write(_RECORD)
                 sync(file.fileno())
-                found.append(1000 * (time.monotonic() - began))
+                durations_ms.append(1000 * (time.monotonic() - started_at))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
-    return found
+    return durations_ms
 
 
-def _clocks() -> tuple[float, float]:
+def _read_clocks() -> tuple[float, float]:
     """Returns simultaneous readings of the monotonic clock that nodes use and of the raw hardware clock."""
-    found: list[tuple[float, float, float]] = []
+    samples: list[tuple[float, float, float]] = []
     for _ in range(100):  # Keep the tightest sample: a pause between reads would look like drift.
         before = time.monotonic()
         hardware = time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
         after = time.monotonic()
-        found.append((after - before, (before + after) / 2, hardware))
-    _, clock, hardware = min(found)
+        samples.append((after - before, (before + after) / 2, hardware))
+    _, clock, hardware = min(samples)
     return clock, hardware
 
 
 def _longest_pause() -> float:
     longest, last = 0.0, time.monotonic()
-    end = last + _PAUSES_S
+    end = last + _PAUSE_TEST_S
     while last < end:
         time.sleep(_NAP_S)
         now = time.monotonic()
@@ -314,28 +316,32 @@ def _longest_pause() -> float:
     return 1000 * longest
 
 
-def _speed() -> tuple[float, float]:
+def _measure_speed() -> tuple[float, float]:
     """Returns millions of Python loop iterations per second, and the microseconds to read the clock. Each is
     the best of several tries, since other processes can only make it worse."""
     steps = clock = math.inf
     for _ in range(5):
-        began = time.thread_time()
+        started_at = time.thread_time()
         total = 0
         for number in range(_STEPS_TIMED):
             total += number & 7
-        steps = min(steps, time.thread_time() - began)
-        began = time.thread_time()
+        steps = min(steps, time.thread_time() - started_at)
+        started_at = time.thread_time()
         for _ in range(_STEPS_TIMED // 10):
             time.monotonic()
-        clock = min(clock, time.thread_time() - began)
+        clock = min(clock, time.thread_time() - started_at)
     return _STEPS_TIMED / steps / 1e6, clock / (_STEPS_TIMED // 10) * 1e6
 
 
 def processors() -> float:
     """The CPUs that this process may use, as far as its control groups allow."""
     quotas = [
-        *(text.split() for text in _limits("", "cpu.max")),
-        *zip(_limits("cpu", "cpu.cfs_quota_us"), _limits("cpu", "cpu.cfs_period_us"), strict=False),
+        *(text.split() for text in _read_cgroup_files("", "cpu.max")),
+        *zip(
+            _read_cgroup_files("cpu", "cpu.cfs_quota_us"),
+            _read_cgroup_files("cpu", "cpu.cfs_period_us"),
+            strict=False,
+        ),
     ]
     limits = [int(quota) / int(period) for quota, period in quotas if quota not in ("max", "-1")]
     allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
@@ -344,21 +350,21 @@ def processors() -> float:
 
 def memory_limit() -> float:
     """The bytes that this process's control groups allow; infinite without a limit."""
-    limits = (*_limits("", "memory.max"), *_limits("memory", "memory.limit_in_bytes"))
+    limits = (*_read_cgroup_files("", "memory.max"), *_read_cgroup_files("memory", "memory.limit_in_bytes"))
     return min([math.inf, *(int(text) for text in limits if text != "max")])
 
 
-def _memory() -> float:
+def _available_memory() -> float:
     """Bytes that this process could still get; infinite if unknown."""
-    found = math.inf
+    available_bytes = math.inf
     with suppress(OSError):  # A hardened service cannot read /proc/meminfo.
         for line in Path("/proc/meminfo").read_text().splitlines():
             if line.startswith("MemAvailable:"):
-                found = int(line.split()[1]) << 10
-    return min(found, memory_limit())
+                available_bytes = int(line.split()[1]) << 10
+    return min(available_bytes, memory_limit())
 
 
-def _limits(controller: str, name: str) -> Iterator[str]:
+def _read_cgroup_files(controller: str, name: str) -> Iterator[str]:
     """Yields the contents of the control file ``name`` for the process's cgroup and its ancestors.
     ``controller`` is the cgroup v1 controller, or empty for v2. A container sees its own cgroup as the root,
     whatever its path is."""
@@ -366,23 +372,23 @@ def _limits(controller: str, name: str) -> Iterator[str]:
         groups = [line.split(":", 2) for line in _OWN_CGROUPS.read_text().splitlines()]
     except OSError:
         return
-    own = next((path for _, controllers, path in groups if controller in controllers.split(",")), "/")
+    cgroup_path = next((path for _, controllers, path in groups if controller in controllers.split(",")), "/")
     root = _CGROUPS / controller
-    folder = Path(f"{root}{own}")
-    for one in (folder, *folder.parents):
-        if one == root.parent:
+    folder = Path(f"{root}{cgroup_path}")
+    for cgroup_dir in (folder, *folder.parents):
+        if cgroup_dir == root.parent:
             return
-        if (one / name).is_file():
-            yield (one / name).read_text().strip()
+        if (cgroup_dir / name).is_file():
+            yield (cgroup_dir / name).read_text().strip()
 
 
 def _filesystem(folder: Path) -> str:
     """The type of the file system with ``folder``."""
     device = os.stat(folder).st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
-    found = "unknown"
+    filesystem = "unknown"
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         fields, _, kind = line.partition(" - ")
         if fields.split()[2] == number:
-            found = kind.split()[0]
-    return found
+            filesystem = kind.split()[0]
+    return filesystem

@@ -26,8 +26,8 @@ import trio
 
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
-from quorate.ops.cli.signals import STOPPING, end_of_input, stop_signal
-from quorate.ops.nodes.config import Settings, listening, settings
+from quorate.ops.cli.signals import STOPPING, stop_signal, wait_for_end_of_input
+from quorate.ops.nodes.config import Settings, build_settings, listen_addresses
 from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.fitness import memory_limit, processors
 from quorate.ops.nodes.hosts import Address
@@ -35,18 +35,18 @@ from quorate.ops.nodes.notify import SERVES_OTHERS, ServiceManager
 from quorate.ops.nodes.options import CACHE_MIB_DEFAULT, Options
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
 from quorate.router.lines import write_line
-from quorate.router.links.dialing import plain_reason
+from quorate.router.links.dialing import format_os_error
 from quorate.router.links.network import SYSTEM
 from quorate.shards.logs import log
 from quorate.shards.replica.system.hosts import process_name
 from quorate.shards.requirements import require_rocksdb
-from quorate.shards.runtime.process.config import NodeConfig, address_text
+from quorate.shards.runtime.process.config import NodeConfig, format_host_port
 from quorate.shards.runtime.process.faults import keep_running
 from quorate.shards.runtime.process.siblings import (
-    foreign_store,
-    foreign_stores,
+    describe_foreign_store,
+    describe_foreign_stores,
+    describe_missing_directory,
     is_member,
-    missing_directory,
 )
 
 if TYPE_CHECKING:
@@ -59,18 +59,18 @@ STOP_S: Final = 25.0
 """Seconds that a node gets to hand over its leaderships and close its store. The systemd unit allows 30 s."""
 _POLL_S: Final = 0.2
 _STARTING: Final = "its process to start"
-Served = Callable[[], Awaitable[None]]
+OnServing = Callable[[], Awaitable[None]]
 
 
-def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
+def parse_process_count(option: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
     """Returns the number of processes for a value of ``--processes``. ``auto`` leaves a quarter of the cores
     to syncs and compactions, and stays within a container's memory. Raises Failure."""
-    text = "1" if given is None else str(given).strip().lower()
+    text = "1" if option is None else str(option).strip().lower()
     if text == "auto":
-        fitting = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
-        return max(1, int(min(processors() * 3 / 4, fitting, PROCESSES_MAX)))
+        fit_in_memory = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
+        return max(1, int(min(processors() * 3 / 4, fit_in_memory, PROCESSES_MAX)))
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= PROCESSES_MAX):
-        raise Failure(f"--processes {given}: expected a number from 1 to {PROCESSES_MAX}, or auto")
+        raise Failure(f"--processes {option}: expected a number from 1 to {PROCESSES_MAX}, or auto")
     return int(text)
 
 
@@ -79,110 +79,116 @@ def directory_of(data: Path, number: int) -> Path:
     return data if number == 1 else data / f"+{number}"
 
 
-def further_numbers(data: Path) -> list[int]:
+def extra_node_numbers(data: Path) -> list[int]:
     """The numbers of the nodes after the first that have a directory."""
     return [number for number in range(2, PROCESSES_MAX + 1) if os.path.isdir(directory_of(data, number))]
 
 
-def is_kept(directory: Path) -> bool:
+def must_keep(directory: Path) -> bool:
     """Whether the directory of one of the host's extra nodes (all but the first) may have the last copy of a
     group, so that only an operator may delete it."""
     from quorate.shards.storage.store.directory import may_be_last_copy  # the supervisor rarely needs this
 
-    return is_member(directory) or bool(foreign_store(directory)) or may_be_last_copy(directory)
+    return is_member(directory) or bool(describe_foreign_store(directory)) or may_be_last_copy(directory)
 
 
 def _is_unused(directory: Path) -> bool:
     """Whether a directory that lacks the ``admission`` file holds no replicas. It may hold some if only that
     file was lost."""
     from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
-    from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
+    from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, read_node_name
     from quorate.shards.storage.store.own_files import is_own_file
     from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
     if not (directory / "store").exists():
-        own = filter(is_own_file, directory.iterdir() if directory.is_dir() else ())
-        return all(one.name == "lock" for one in own)
+        store_files = filter(is_own_file, directory.iterdir() if directory.is_dir() else ())
+        return all(one.name == "lock" for one in store_files)
     try:
         with (
-            closing(StoreDirectory.open(directory, node_of(directory))) as opened,
-            closing(RocksStore.open(opened, OFFLINE)) as store,
+            closing(StoreDirectory.open(directory, read_node_name(directory))) as store_directory,
+            closing(RocksStore.open(store_directory, OFFLINE)) as store,
         ):
             return not list(store.replicas())
     except (DirectoryRefused, StoreDamaged, StoreFailed):
         return False
 
 
-def _delete(directory: Path, is_needed: bool) -> None:
+def _delete_node_store(directory: Path, is_needed: bool) -> None:
     """Deletes the store of one of the host's extra nodes. ``is_needed`` says that a new node will use the
     directory. Raises OSError."""
     from quorate.shards.storage.store.set_aside import delete_store, remove_if_empty
 
     if not directory.is_dir():
         return
-    kept = delete_store(directory, for_new_node=is_needed)
-    if kept is not None:
-        log.warning(f"{directory} has no store any more; files that were not the node's stay in {kept}")
+    foreign_files_dir = delete_store(directory, for_new_node=is_needed)
+    if foreign_files_dir is not None:
+        log.warning(
+            f"{directory} has no store any more; files that were not the node's stay in {foreign_files_dir}"
+        )
     remove_if_empty(directory)
 
 
 def settings_of(first: Settings, number: int, count: int) -> Settings:
     """The settings of a host's node, counted from 1, if the host is to run ``count`` nodes."""
-    return replace(first, node=_node_of(first.node, number, count))
+    return replace(first, node=_derive_node_config(first.node, number, count))
 
 
-def _node_of(first: NodeConfig, number: int, count: int) -> NodeConfig:
+def _derive_node_config(first: NodeConfig, number: int, count: int) -> NodeConfig:
     if number == 1:
         return replace(first, health=None)  # The supervisor answers there, for all nodes.
 
-    def moved(address: tuple[str, int]) -> Address:
+    def shift_port(address: tuple[str, int]) -> Address:
         return Address(address[0], address[1] + number - 1)
 
     name = process_name(first.name, number)
-    advertised = tuple((moved(one), space) for one, space in first.etcd_settings.advertise)
+    advertised = tuple((shift_port(one), space) for one, space in first.etcd_settings.advertise)
     members = first.cluster[first.name], *first.cluster.values(), *first.join
     return replace(
         first,
         name=name,
         data=directory_of(first.data, number),
-        listen=first.listen and moved(first.listen),
-        advertise=moved(first.advertise),
-        peer=first.peer and moved(first.peer),
-        admin=first.admin and moved(first.admin),
+        listen=first.listen and shift_port(first.listen),
+        advertise=shift_port(first.advertise),
+        peer=first.peer and shift_port(first.peer),
+        admin=first.admin and shift_port(first.admin),
         health=None,
-        grpc=first.grpc and moved(first.grpc),
-        etcd=tuple((moved(one), space) for one, space in first.etcd),
+        grpc=first.grpc and shift_port(first.grpc),
+        etcd=tuple((shift_port(one), space) for one, space in first.etcd),
         etcd_settings=replace(first.etcd_settings, advertise=advertised),
         # With the first node's address, this node finds its cluster even after the host's addresses have
         # changed.
-        cluster={**first.cluster, name: moved(first.cluster[first.name])},
+        cluster={**first.cluster, name: shift_port(first.cluster[first.name])},
         join=tuple(dict.fromkeys(members)),
         spare=False,
         engine=replace(first.engine, leaves=number > count),
     )
 
 
-def _check(first: NodeConfig, count: int) -> None:
+def _check_derivable(first: NodeConfig, count: int) -> None:
     """Raises Failure unless ``count`` nodes can be derived from the first one."""
     if first.peer is None:
         raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
     for (host, port), _ in first.etcd_settings.advertise:
         if port + count - 1 > 65535:
             raise Failure(f"--etcd-advertise {Address(host, port)}: {count} ports must fit below 65536")
-    ranges = sorted(listening(first), key=lambda one: one[1].port)
-    for at, (flag, address) in enumerate(ranges):
+    ranges = sorted(listen_addresses(first), key=lambda one: one[1].port)
+    for index, (flag, address) in enumerate(ranges):
         last = address.port + (0 if flag == "health" else count - 1)
-        needs = f"{count} processes need the ports {address.port} to {last} for --{flag}"
+        message = f"{count} processes need the ports {address.port} to {last} for --{flag}"
         if last > 65535:
-            raise Failure(f"{needs}: choose a lower port")
-        for other, following in ranges[at + 1 :]:
-            is_same_host = address.host == following.host or address.is_wildcard or following.is_wildcard
-            if is_same_host and following.port <= last:
-                raise Failure(f"{needs}, but --{other} has {following.port}: choose ports further apart")
+            raise Failure(f"{message}: choose a lower port")
+        for other_flag, other_address in ranges[index + 1 :]:
+            is_same_host = (
+                address.host == other_address.host or address.is_wildcard or other_address.is_wildcard
+            )
+            if is_same_host and other_address.port <= last:
+                raise Failure(
+                    f"{message}, but --{other_flag} has {other_address.port}: choose ports further apart"
+                )
 
 
 @asynccontextmanager
-async def answering(
+async def serve_health(
     address: tuple[str, int] | None,
     hosts: Sequence[str],
     problems: Callable[[], dict[str, str]],
@@ -199,13 +205,15 @@ async def answering(
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     def conditions() -> list[Check]:
-        found = [Check(name, problem) for name, problem in problems().items()]
-        return found + [Check(name, text, is_serving=True) for name, text in warnings().items() if text]
+        checks = [Check(name, problem) for name, problem in problems().items()]
+        return checks + [Check(name, text, is_serving=True) for name, text in warnings().items() if text]
 
     try:
         listeners = await SYSTEM.listen(*address)
     except OSError as error:
-        raise Failure(f"cannot listen at --health {address_text(address)}: {plain_reason(error)}") from error
+        raise Failure(
+            f"cannot listen at --health {format_host_port(address)}: {format_os_error(error)}"
+        ) from error
     port = HttpPort(None, host_names(*hosts, address[0]), only_health=True, conditions=conditions)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(port.run, listeners)
@@ -220,19 +228,19 @@ class Plan:
     def __init__(self, options: Options) -> None:
         """Checks the options, and works out which nodes to run. Raises Failure."""
         self.options: Final = msgspec.structs.replace(options, processes=None)
-        self.settings: Final = settings(self.options)
+        self.settings: Final = build_settings(self.options)
         self.first: Final = self.settings.node
-        self.count: Final = count_of(options.processes, options.parsed("cache_mib"))
-        further = [] if self.settings.database else further_numbers(self.first.data)
-        self.numbers: Final = sorted({*range(1, self.count + 1), *further})
+        self.count: Final = parse_process_count(options.processes, options.parse_option("cache_mib"))
+        extra_numbers = [] if self.settings.database else extra_node_numbers(self.first.data)
+        self.numbers: Final = sorted({*range(1, self.count + 1), *extra_numbers})
         """The numbers of the nodes to run. Nodes above ``count`` are left over from an earlier start, and
         will leave the cluster."""
         if len(self.numbers) > 1:
             if self.settings.database is not None:
                 raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
-            _check(self.first, self.numbers[-1])
+            _check_derivable(self.first, self.numbers[-1])
 
-    async def run(self, *, until_eof: bool, served: Served | None = None) -> int:
+    async def run(self, *, until_eof: bool, served: OnServing | None = None) -> int:
         """Runs the nodes until a signal, or until the cluster has removed them. ``served`` starts in the
         background once the first node serves. Returns the exit code. Raises Failure."""
         first = self.first
@@ -241,53 +249,53 @@ class Plan:
 
             return await serve.run(self.settings, until_eof=until_eof, served=served)
         require_rocksdb()
-        await self._try_ports()
-        host = _Host(self, served)
+        await self._check_ports_free()
+        host = _HostSupervisor(self, served)
         names = first.name, first.advertise[0], first.cluster[first.name][0]
         with stop_signal(*STOPPING) as signals:
             async with (
-                answering(first.health, names, host.problems, host.warnings),
+                serve_health(first.health, names, host.problems, host.warnings),
                 trio.open_nursery() as nursery,
             ):
                 host.scope = nursery.cancel_scope
-                nursery.start_soon(host.until_signal, signals)
+                nursery.start_soon(host.stop_on_signal, signals)
                 if until_eof:
-                    nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+                    nursery.start_soon(wait_for_end_of_input, nursery.cancel_scope.cancel)
                 nursery.start_soon(host.run)
-        await host.manager.tell(status="stopped")
+        await host.manager.notify(status="stopped")
         return host.code
 
-    async def _try_ports(self) -> None:
+    async def _check_ports_free(self) -> None:
         for number in self.numbers:
-            for flag, address in listening(_node_of(self.first, number, self.count)):
+            for flag, address in listen_addresses(_derive_node_config(self.first, number, self.count)):
                 try:
                     for listener in await SYSTEM.listen(*address):
                         await listener.aclose()
                 except OSError as error:
                     raise Failure(
-                        f"process {number} cannot listen at {address}: {plain_reason(error)}; choose another "
+                        f"process {number} cannot listen at {address}: {format_os_error(error)}; choose another "
                         f"port with --{flag}"
                     ) from None
 
 
-class _Host:
+class _HostSupervisor:
     """Supervises the node processes of this host."""
 
-    def __init__(self, plan: Plan, served: Served | None) -> None:
+    def __init__(self, plan: Plan, served: OnServing | None) -> None:
         first, numbers = plan.first, plan.numbers
         self._first: Final = first
         self._count: Final = plan.count
         self._numbers: Final = numbers
-        self._served: Final = served
+        self._on_serving: Final = served
         self._options_json: Final = msgspec.json.encode(plan.options).decode()
         self.manager: Final = ServiceManager()
         os.environ.pop("NOTIFY_SOCKET", None)  # Only this process reports to systemd.
         self._send, self._events = trio.open_memory_channel[Event](math.inf)
-        self._is_member: Final = trio.Event()
+        self._first_is_serving: Final = trio.Event()
         """Set once the first node serves. By then it has created the data directory, and it is known not to
         have been replaced by the cluster."""
         self._ready: Final = trio.Event()
-        self._waits: Final = {
+        self._unmet_conditions: Final = {
             process_name(first.name, number): _STARTING
             for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
@@ -297,45 +305,45 @@ class _Host:
         self.scope = trio.CancelScope()
         self.code = DONE
 
-    async def until_signal(self, signals: AsyncIterator[int]) -> None:
+    async def stop_on_signal(self, signals: AsyncIterator[int]) -> None:
         self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
-        await self.manager.tell("STOPPING=1", status="handing leaderships over to other hosts")
+        await self.manager.notify("STOPPING=1", status="handing leaderships over to other hosts")
         self.scope.cancel()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow)
-            nursery.start_soon(self._beside)
+            nursery.start_soon(self._handle_events)
+            nursery.start_soon(self._run_on_serving)
             nursery.start_soon(
-                self.manager.report, self._ready, self._waits_for, self._serving, self._serves_others
+                self.manager.report, self._ready, self._waits_for, self._serving_status, self._serves_others
             )
             for number in self._numbers[1:]:
-                nursery.start_soon(self._run_further, number)
+                nursery.start_soon(self._run_extra_node, number)
             await self._supervise(1)
             # The cluster has removed the host. The other nodes may not have handed over everything yet.
             others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
             while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
                 await trio.sleep(_POLL_S)
             # systemd would count an end before READY as a failure, and start the host again.
-            await self.manager.tell("READY=1")
+            await self.manager.notify("READY=1")
             self.scope.cancel()
 
-    async def _beside(self) -> None:
-        await self._is_member.wait()
-        if self._served is not None:
-            await keep_running("the work beside the nodes", self._served)
+    async def _run_on_serving(self) -> None:
+        await self._first_is_serving.wait()
+        if self._on_serving is not None:
+            await keep_running("the work beside the nodes", self._on_serving)
 
-    async def _run_further(self, number: int) -> None:
+    async def _run_extra_node(self, number: int) -> None:
         directory = directory_of(self._first.data, number)
         while True:
             # A new node joins through the first one, which also creates DIR, so it waits for that node.
             if not is_member(directory):
-                await self._is_member.wait()
+                await self._first_is_serving.wait()
                 if (self._first.data / "removed").exists():
                     return
-                if is_kept(directory):
+                if must_keep(directory):
                     log.error(
-                        foreign_store(directory)
+                        describe_foreign_store(directory)
                         or f"{directory} stays, and its process does not run: the cluster has replaced its "
                         "node, but it may have the last copy of a group. If `quorate status --replicas` "
                         "succeeds, empty it and restart; otherwise `quorate recover` reads it"
@@ -350,9 +358,11 @@ class _Host:
                                 f"once with --processes {number}, so that its node can hand its replicas over"
                             )
                             return
-                        await trio.to_thread.run_sync(_delete, directory, number <= self._count)
+                        await trio.to_thread.run_sync(_delete_node_store, directory, number <= self._count)
                     except OSError as error:
-                        log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
+                        log.error(
+                            f"cannot empty {directory}: {format_os_error(error)}; empty it, and restart"
+                        )
                         return
                 if number > self._count:  # The node has left, and no new node takes its place.
                     return
@@ -364,68 +374,77 @@ class _Host:
         command = sys.executable, "-P", "-m", __name__, *map(str, arguments)
         removed = directory_of(self._first.data, number) / "removed"
         name = process_name(self._first.name, number)
-        service = Service(name, command, removed, STOP_S, partial(self._told, name))
+        service = Service(name, command, removed, STOP_S, partial(self._on_status, name))
         await supervise(service, self._send, restart=True)
 
-    def _told(self, name: str, waits_for: str) -> None:
-        if name in self._waits:
-            self._waits[name] = waits_for
+    def _on_status(self, name: str, waits_for: str) -> None:
+        if name in self._unmet_conditions:
+            self._unmet_conditions[name] = waits_for
             self._check_ready()
 
-    async def _follow(self) -> None:
+    async def _handle_events(self) -> None:
         async for event in self._events:
             is_first = event.name == self._first.name
             if isinstance(event, Ready):
-                self._waits.setdefault(event.name, "")
+                self._unmet_conditions.setdefault(event.name, "")
                 if is_first:
-                    self._is_member.set()
+                    self._first_is_serving.set()
             elif not isinstance(event, Ended):
                 log.info("a process has started", node=event.name, pid=event.pid)
             elif event.pause_s is None:
-                self._waits.pop(event.name, None)
-            elif is_first and event.code > 0 and not self._is_member.is_set():
+                self._unmet_conditions.pop(event.name, None)
+            elif is_first and event.code > 0 and not self._first_is_serving.is_set():
                 self.code = event.code  # The first node cannot start, and has printed why.
                 self.scope.cancel()
                 return
             else:
                 log.warning("a process has ended, and starts again", node=event.name, code=event.code)
-                if event.name in self._waits:
-                    self._waits[event.name] = _STARTING
+                if event.name in self._unmet_conditions:
+                    self._unmet_conditions[event.name] = _STARTING
             self._check_ready()
 
     def _check_ready(self) -> None:
-        if self._is_member.is_set() and not self._ready.is_set() and not any(self._waits.values()):
-            write_line(sys.stdout, f"ready: {address_text(self._first.advertise)}")
+        if (
+            self._first_is_serving.is_set()
+            and not self._ready.is_set()
+            and not any(self._unmet_conditions.values())
+        ):
+            write_line(sys.stdout, f"ready: {format_host_port(self._first.advertise)}")
             self._ready.set()
 
     def problems(self) -> dict[str, str]:
         """Returns each readiness condition of the host with its problem, or with an empty string if it is
         met."""
-        found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
-        is_stopping = self.scope.cancel_called or self._first.name not in found
-        return {**found, "stopping": "the host is about to stop" if is_stopping else ""}
+        node_problems = {
+            name: condition and f"it waits for {condition}"
+            for name, condition in self._unmet_conditions.items()
+        }
+        is_stopping = self.scope.cancel_called or self._first.name not in node_problems
+        return {**node_problems, "stopping": "the host is about to stop" if is_stopping else ""}
 
     def warnings(self) -> dict[str, str]:
         """Conditions that need attention although the host serves."""
-        further = [process_name(self._first.name, number) for number in self._numbers[1:]]
-        return {"directories": foreign_stores(self._first.data, further)}
+        extra_names = [process_name(self._first.name, number) for number in self._numbers[1:]]
+        return {"directories": describe_foreign_stores(self._first.data, extra_names)}
 
     def _waits_for(self) -> str:
-        return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)
+        return "; ".join(
+            f"{condition} ({name})" for name, condition in self._unmet_conditions.items() if condition
+        )
 
     def _serves_others(self) -> bool:
-        waits = [what for what in self._waits.values() if what]
+        waits = [what for what in self._unmet_conditions.values() if what]
         return bool(waits) and all(what.endswith(SERVES_OTHERS) for what in waits)
 
-    def _serving(self) -> str:
-        return f"serving clients at {address_text(self._first.advertise)} and the following ports"
+    def _serving_status(self) -> str:
+        return f"serving clients at {format_host_port(self._first.advertise)} and the following ports"
 
 
-def _lacks(own: NodeConfig, running: RunningNode) -> str:
+def _unmet_condition(config: NodeConfig, running: RunningNode) -> str:
     """Returns the condition that keeps a node from serving, or an empty string. The host's first node also
     reports each voter on its host that cannot start."""
-    return running.waits_for() or missing_directory(
-        own.name, own.data, own.siblings, running.cluster.voters_away
+    return running.waits_for() or describe_missing_directory(
+        config.name, config.data, config.siblings, running.cluster.disconnected_voters
     )
 
 
@@ -435,15 +454,17 @@ def _main(number: int, count: int, numbers: list[int], options_json: str) -> int
 
     try:
         options = msgspec.json.decode(options_json, type=Options)
-        chosen = settings_of(settings(options), number, count)
-        logs.configure(chosen.log_level)
-        structlog.contextvars.bind_contextvars(process=chosen.node.name)  # All nodes write to one log.
+        node_settings = settings_of(build_settings(options), number, count)
+        logs.configure(node_settings.log_level)
+        structlog.contextvars.bind_contextvars(process=node_settings.node.name)  # All nodes write to one log.
         faulthandler.enable()  # Dumps the stacks if the node is killed because it hangs.
         if number == 1:
-            siblings = frozenset(process_name(chosen.node.name, other) for other in numbers[1:])
-            chosen = replace(chosen, node=replace(chosen.node, siblings=siblings))
-        lacks = partial(_lacks, chosen.node)
-        return run_process(options, partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
+            siblings = frozenset(process_name(node_settings.node.name, other) for other in numbers[1:])
+            node_settings = replace(node_settings, node=replace(node_settings.node, siblings=siblings))
+        unmet_condition = partial(_unmet_condition, node_settings.node)
+        return run_process(
+            options, partial(serve.run, node_settings, until_eof=True, waits_for_supervisor=unmet_condition)
+        )
     except BaseException as error:  # No caller would report the error to the user.
         return report(error)
 

@@ -7,7 +7,7 @@ import socket
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import Failure, UsageError
-from quorate.router.addresses import numeric_address
+from quorate.router.addresses import parse_ip_address
 
 _ADDRESS: Final = re.compile(r"(\[(?P<inner>[^\s\]]+)\]|(?P<host>[^\s:]+))(:\d+)?")
 """Matches a host with an optional port."""
@@ -28,14 +28,14 @@ class Address(NamedTuple):
     def is_wildcard(self) -> bool:
         """Whether the address stands for all interfaces of a host: a node can listen there, but clients
         cannot connect to it."""
-        number = numeric_address(self.host)
+        number = parse_ip_address(self.host)
         return number is not None and number.is_unspecified
 
     @property
     def loopback(self) -> bool:
         """Whether only this host can reach the address. Host names other than ``localhost`` count as
         reachable from other hosts."""
-        number = numeric_address(self.host)
+        number = parse_ip_address(self.host)
         return self.host == "localhost" if number is None else number.is_loopback
 
 
@@ -53,17 +53,17 @@ def parse_address(text: str, flag: str) -> Address:
     return Address(host, int(port))
 
 
-def host_of(given: str, *, wildcard: bool = False) -> str:
+def parse_host(value: str, *, wildcard: bool = False) -> str:
     """Returns the normalized host in a ``--host`` value, which is a name or an IP address with an optional
     port. Raises UsageError for anything else. With ``wildcard``, the name may begin with ``*.``."""
-    text = given.strip()
-    found = None if ":" in text and numeric_address(text) else _ADDRESS.fullmatch(text)
-    host = text if found is None else found["inner"] or found["host"]
+    text = value.strip()
+    address_match = None if ":" in text and parse_ip_address(text) else _ADDRESS.fullmatch(text)
+    host = text if address_match is None else address_match["inner"] or address_match["host"]
     # The address parser would ignore everything after a space.
-    number = None if host.split() != [host] else numeric_address(host)
+    number = None if host.split() != [host] else parse_ip_address(host)
     if number is not None:
         if number.is_unspecified:
-            raise UsageError(f"--host {given}: name the address at which others reach the node")
+            raise UsageError(f"--host {value}: name the address at which others reach the node")
         return str(number).partition("%")[0]  # Without the interface of a link-local address.
     try:
         name = host.lower().removesuffix(".").encode("idna").decode()
@@ -72,7 +72,7 @@ def host_of(given: str, *, wildcard: bool = False) -> str:
     labels = (name.removeprefix("*.") if wildcard else name).split(".")
     # A name that ends with a number is a mistyped address.
     if not all(map(_LABEL.fullmatch, labels)) or labels[-1].isdecimal():
-        raise UsageError(f"--host {given!r}: expected a host name such as n1.example.com, or an IP address")
+        raise UsageError(f"--host {value!r}: expected a host name such as n1.example.com, or an IP address")
     return name
 
 

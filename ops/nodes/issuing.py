@@ -20,10 +20,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.ops.cli.exits import Failure, UsageError, notice, trying_to
-from quorate.ops.nodes.hosts import host_of
-from quorate.router.addresses import numeric_address
-from quorate.router.tls.pem import certificates_in
-from quorate.router.tls.revoked import read_revoked, take_lists
+from quorate.ops.nodes.hosts import parse_host
+from quorate.router.addresses import parse_ip_address
+from quorate.router.tls.pem import parse_certificates
+from quorate.router.tls.revoked import read_revoked, remove_crls
 from quorate.shards.storage.store.small_file import sync_directory
 
 CA: Final = "ca"
@@ -34,12 +34,12 @@ refuses to load. The name cannot collide with that of a certificate created here
 LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 """Host names that every node's certificate includes, for commands on the node's own host."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,62}")
-_BACKDATED: Final = timedelta(hours=1)
+_BACKDATE_BY: Final = timedelta(hours=1)
 """Certificates are valid from this long before their creation, since other hosts' clocks may be behind."""
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedCertificate:
     """A new certificate."""
 
     certificate: Path
@@ -49,18 +49,18 @@ class Issued:
     expires: datetime
 
 
-def create_ca(directory: Path, days: int, *, force: bool = False) -> Issued:
+def create_ca(directory: Path, days: int, *, force: bool = False) -> IssuedCertificate:
     """Creates a CA in ``directory``. Raises Failure."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC).replace(microsecond=0)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Quorate CA")])
     builder = (
         _builder(key.public_key(), name, name, now, now + timedelta(days=days))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(signs_certificates=True), critical=True)
+        .add_extension(_key_usage(signs_certificates=True), critical=True)
     )
     with trying_to(f"write to {directory}"):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _locked(directory):
+    with _lock_directory(directory):
         issued = _write(directory, CA, key, builder.sign(key, hashes.SHA256()), (), force=force)
         _write_certificates_only(directory, issued.certificate.read_bytes())
     return issued
@@ -68,13 +68,13 @@ def create_ca(directory: Path, days: int, *, force: bool = False) -> Issued:
 
 def create_node(
     directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool = False
-) -> Issued:
+) -> IssuedCertificate:
     """Creates the certificate of a node that others reach at ``hosts``. Raises Failure."""
-    names = tuple(dict.fromkeys((*(host_of(host, wildcard=True) for host in hosts), *LOCAL_HOSTS)))
+    names = tuple(dict.fromkeys((*(parse_host(host, wildcard=True) for host in hosts), *LOCAL_HOSTS)))
     return _issue(directory, name, names, days, force=force)
 
 
-def create_client(directory: Path, name: str, days: int, *, force: bool = False) -> Issued:
+def create_client(directory: Path, name: str, days: int, *, force: bool = False) -> IssuedCertificate:
     """Creates the certificate of a client. Raises Failure."""
     return _issue(directory, name, (), days, force=force)
 
@@ -84,12 +84,12 @@ def revoke(directory: Path, name: str) -> int:
     list. Raises Failure."""
     if name == CA:
         raise UsageError("the CA cannot revoke itself: create another one, and change to it")
-    with _locked(directory):
+    with _lock_directory(directory):
         return _revoke(directory, name)
 
 
 @contextmanager
-def _locked(directory: Path) -> Iterator[None]:
+def _lock_directory(directory: Path) -> Iterator[None]:
     """Holds an exclusive lock on a CA's directory. Without it, concurrent commands could overwrite each
     other's revocations, or leave one's key next to the other's certificate."""
     with ExitStack() as stack:
@@ -97,13 +97,13 @@ def _locked(directory: Path) -> Iterator[None]:
             try:
                 folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
             except FileNotFoundError:
-                raise _no_ca(_paths(directory, CA)[0]) from None
+                raise _no_ca_error(_paths(directory, CA)[0]) from None
             stack.callback(os.close, folder)
             fcntl.flock(folder, fcntl.LOCK_EX)
         yield
 
 
-def _no_ca(path: Path) -> Failure:
+def _no_ca_error(path: Path) -> Failure:
     return Failure(f"there is no {path}; create a CA first: quorate cert ca --dir {path.parent}")
 
 
@@ -111,61 +111,63 @@ def _revoke(directory: Path, name: str) -> int:
     authority, key = _load_ca(directory)
     path, (ca_path, _) = directory / f"{name}.crt", _paths(directory, CA)
     try:
-        revoked = x509.load_pem_x509_certificate(path.read_bytes())
+        certificate = x509.load_pem_x509_certificate(path.read_bytes())
         content = ca_path.read_bytes()
         read_revoked(content)  # A damaged list must not be replaced by a shorter one.
-        content, numbers = take_lists(content, authority)
+        content, numbers = remove_crls(content, authority)
     except OSError as error:
         raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
     except ValueError as error:
         raise Failure(f"{path} or {ca_path} cannot be used: {error}") from None
     try:
-        revoked.verify_directly_issued_by(authority)
+        certificate.verify_directly_issued_by(authority)
     except (InvalidSignature, TypeError, ValueError):
         raise Failure(f"{path} was not signed by the CA in {directory}") from None
     now = datetime.now(UTC).replace(microsecond=0)
-    numbers.add(revoked.serial_number)
+    numbers.add(certificate.serial_number)
     builder = (
         x509.CertificateRevocationListBuilder()
         .issuer_name(authority.subject)
-        .last_update(now - _BACKDATED)
-        .next_update(max(authority.not_valid_after_utc, now + _BACKDATED))
+        .last_update(now - _BACKDATE_BY)
+        .next_update(max(authority.not_valid_after_utc, now + _BACKDATE_BY))
         # Other tools need these to tell the lists of two CAs with one name apart (RFC 5280, section 5.2).
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
         .add_extension(x509.CRLNumber(len(numbers)), critical=False)
     )
     for number in sorted(numbers):
-        one = x509.RevokedCertificateBuilder().serial_number(number).revocation_date(now).build()
-        builder = builder.add_revoked_certificate(one)
+        revoked_entry = x509.RevokedCertificateBuilder().serial_number(number).revocation_date(now).build()
+        builder = builder.add_revoked_certificate(revoked_entry)
     content += builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
     with trying_to(f"write to {directory}"):
-        _create(ca_path, content, 0o644, force=True)
+        _write_file(ca_path, content, 0o644, force=True)
     _write_certificates_only(directory, content)
     return len(numbers)
 
 
-def _issue(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool) -> Issued:
+def _issue(
+    directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool
+) -> IssuedCertificate:
     """Signs a certificate: a node's if it names hosts, else a client's."""
     if not _NAME.fullmatch(name) or name == CA:
         raise UsageError(
             f"{name!r} cannot name a certificate: use up to 63 letters, digits, '_', '.', '@' and '-', "
             f"but not {CA!r}"
         )
-    with _locked(directory):
+    with _lock_directory(directory):
         return _sign(directory, name, hosts, days, force=force)
 
 
-def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool) -> Issued:
+def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool) -> IssuedCertificate:
     ca_certificate, ca_key = _load_ca(directory)
-    now, last = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
-    if last <= now:
+    now, ca_expiry = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
+    if ca_expiry <= now:
         raise Failure(
-            f"the CA in {directory} has expired on {last:%Y-%m-%d}, so no node or client would accept the "
+            f"the CA in {directory} has expired on {ca_expiry:%Y-%m-%d}, so no node or client would accept the "
             "certificate; create another one: quorate cert ca --dir NEW"
         )
-    end = min(now + timedelta(days=days), last)
+    end = min(now + timedelta(days=days), ca_expiry)
     if end < now + timedelta(days=days - 1):
-        notice(f"{name}.crt ends with its CA, on {last:%Y-%m-%d}")
+        notice(f"{name}.crt ends with its CA, on {ca_expiry:%Y-%m-%d}")
     key = ec.generate_private_key(ec.SECP256R1())
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -173,7 +175,7 @@ def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, forc
     builder = (
         _builder(key.public_key(), subject, ca_certificate.subject, now, end)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs_certificates=False), critical=True)
+        .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(authority, critical=False)
     )
@@ -192,13 +194,13 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _BACKDATED)
+        .not_valid_before(now - _BACKDATE_BY)
         .not_valid_after(end)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
 
 
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         key_cert_sign=signs_certificates,
@@ -213,7 +215,7 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _general_name(host: str) -> x509.GeneralName:
-    number = numeric_address(host)
+    number = parse_ip_address(host)
     return x509.DNSName(host) if number is None else x509.IPAddress(number)
 
 
@@ -223,7 +225,7 @@ def _load_ca(directory: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivate
         try:
             contents.append(path.read_bytes())
         except FileNotFoundError:
-            raise _no_ca(path) from None
+            raise _no_ca_error(path) from None
         except OSError as error:
             raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
     try:
@@ -251,7 +253,7 @@ def _write(
     hosts: tuple[str, ...],
     *,
     force: bool,
-) -> Issued:
+) -> IssuedCertificate:
     """Writes a certificate and its key. Replaces existing files only with ``force``."""
     encoded = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -261,31 +263,33 @@ def _write(
         if path.exists() and not force:
             raise Failure(f"{path} exists already; --force replaces it, or choose another --dir")
     with trying_to(f"write to {directory}"):
-        _create(key_path, encoded, 0o600, force=force)
-        _create(certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, force=force)
-    return Issued(certificate_path, key_path, hosts, certificate.not_valid_after_utc)
+        _write_file(key_path, encoded, 0o600, force=force)
+        _write_file(
+            certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, force=force
+        )
+    return IssuedCertificate(certificate_path, key_path, hosts, certificate.not_valid_after_utc)
 
 
 def _write_certificates_only(directory: Path, content: bytes) -> None:
     """Writes only the certificates from ``content``, the CA's file, to a separate file without revocation
     lists."""
-    certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in certificates_in(content))
+    certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in parse_certificates(content))
     with trying_to(f"write to {directory}"):
-        _create(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)
+        _write_file(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)
 
 
-def _create(path: Path, content: bytes, mode: int, *, force: bool) -> None:
+def _write_file(path: Path, content: bytes, mode: int, *, force: bool) -> None:
     """Writes a new file. With ``force`` it replaces an old one in one step, because a node may be reading."""
-    new = path.with_name(f"{path.name}.{os.getpid()}.new") if force else path
-    descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    target = path.with_name(f"{path.name}.{os.getpid()}.new") if force else path
+    descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
         with open(descriptor, "wb") as file:
             file.write(content)
             file.flush()
             os.fsync(descriptor)
         if force:
-            new.replace(path)
+            target.replace(path)
     except BaseException:
-        new.unlink()
+        target.unlink()
         raise
     sync_directory(path.parent)

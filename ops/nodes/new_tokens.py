@@ -6,7 +6,7 @@ import secrets
 import time
 from typing import Final
 
-from quorate.router.tokens import HEAD, fingerprint_of, split_token
+from quorate.router.tokens import TOKEN_PREFIX, fingerprint_of, split_token
 from quorate.shards.replica.system.access import Token
 
 _LETTERS: Final = "abcdefghijkmnpqrstuvwxyz23456789"
@@ -25,7 +25,7 @@ def new_token(user: str, note: str = "") -> tuple[str, Token]:
     from argon2 import PasswordHasher  # slow to import
 
     letters = [secrets.choice(_LETTERS) for _ in range(_ID_LENGTH + _SECRET_LENGTH)]
-    text = f"{HEAD}_{''.join(letters[:_ID_LENGTH])}_{''.join(letters[_ID_LENGTH:])}"
+    text = f"{TOKEN_PREFIX}_{''.join(letters[:_ID_LENGTH])}_{''.join(letters[_ID_LENGTH:])}"
     id, secret = split_token(text)
     hasher = PasswordHasher(time_cost=_ROUNDS, memory_cost=_MEMORY_KIB, parallelism=1)
     hashed = hasher.hash(secret, salt=fingerprint_of(secret))

@@ -36,11 +36,11 @@ class ServiceManager:
     """The service manager that started this process, if any."""
 
     def __init__(self, environment: Mapping[str, str] | None = None) -> None:
-        found = os.environ if environment is None else environment
-        self._address: Final = _socket_address(found.get("NOTIFY_SOCKET", ""))
-        watched = found.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
-        limit_us = found.get("WATCHDOG_USEC", "")
-        is_watched = watched and limit_us.isdecimal()
+        variables = os.environ if environment is None else environment
+        self._address: Final = _socket_address(variables.get("NOTIFY_SOCKET", ""))
+        is_watchdog_pid = variables.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
+        limit_us = variables.get("WATCHDOG_USEC", "")
+        is_watched = is_watchdog_pid and limit_us.isdecimal()
         self.ping_s: Final = int(limit_us) / 1e6 / _PINGS_PER_TIMEOUT if is_watched else 0.0
         """Time between two pings of the watchdog; 0 if there is none."""
         self._status = ""
@@ -61,24 +61,24 @@ class ServiceManager:
             return
         has_reported, due_s = False, math.inf
         while True:
-            needed = waits_for()
-            status = f"waiting for {needed}" if needed else serving()
+            unmet_condition = waits_for()
+            status = f"waiting for {unmet_condition}" if unmet_condition else serving()
             now_s = trio.current_time()
             due_s = min(due_s, now_s + OUTAGE_S) if not has_reported and serves_others() else math.inf
             if (ready.is_set() or now_s >= due_s) and not has_reported:
                 has_reported = True
-                await self.tell("READY=1", status=status)
+                await self.notify("READY=1", status=status)
             else:
-                await self.tell(status=status)
+                await self.notify(status=status)
             if self.ping_s:
-                await self.tell("WATCHDOG=1")
+                await self.notify("WATCHDOG=1")
             pause_s = STATUS_S if has_reported else STARTING_S
             with trio.move_on_after(min(pause_s, self.ping_s or pause_s)):
                 if has_reported:
                     await trio.sleep_forever()
                 await ready.wait()
 
-    async def tell(self, *fields: str, status: str = "") -> None:
+    async def notify(self, *fields: str, status: str = "") -> None:
         """Sends ``fields``, and ``status`` if it has changed. A failure is only logged, once: the node can
         serve without the service manager."""
         status = " ".join(status.split())

@@ -22,7 +22,7 @@ _GLOBAL_SCOPE: Final = "00"
 _LOOPBACK: Final = "lo"
 
 
-def own_address(*, ipv6: bool) -> str | None:
+def find_own_address(*, ipv6: bool) -> str | None:
     """Returns this host's IPv4 address, or with ``ipv6`` its IPv6 address if it has one. Returns a loopback
     address if there is no network, and None on systems other than Linux."""
     try:
@@ -34,14 +34,14 @@ def own_address(*, ipv6: bool) -> str | None:
 def _own_ipv4() -> str | None:
     """The address of the interface with the best default route, or of the first one that has an address."""
     rows = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
-    defaults = sorted((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000")
+    default_routes = sorted((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000")
     lines = _INTERFACES.read_text().splitlines()[2:]
     names = [name for name in (line.partition(":")[0].strip() for line in lines) if name != _LOOPBACK]
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
-        for name in (*(name for _, name in defaults), *names, _LOOPBACK):
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as ioctl_socket:
+        for name in (*(name for _, name in default_routes), *names, _LOOPBACK):
             with suppress(OSError):  # The interface has no IPv4 address.
-                found = fcntl.ioctl(asking, _SIOCGIFADDR, struct.pack("256s", name.encode()))
-                return socket.inet_ntoa(found[20:24])
+                ifreq = fcntl.ioctl(ioctl_socket, _SIOCGIFADDR, struct.pack("256s", name.encode()))
+                return socket.inet_ntoa(ifreq[20:24])
     return None
 
 

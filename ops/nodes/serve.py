@@ -13,14 +13,14 @@ from typing import Final
 import trio
 
 from quorate.ops.backups.schedule import Schedule
-from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
-from quorate.ops.cli.signals import STOPPING, end_of_input, stop_signal
+from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, notice, pick_main_error
+from quorate.ops.cli.signals import STOPPING, stop_signal, wait_for_end_of_input
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import SERVES_OTHERS, ServiceManager
-from quorate.ops.nodes.supervisor import BEAT_S
+from quorate.ops.nodes.supervisor import HEARTBEAT_S
 from quorate.router.lines import write_line
-from quorate.shards.frontends.monitoring.health import machines_lack
-from quorate.shards.frontends.monitoring.measured import OnDatabase
+from quorate.shards.frontends.monitoring.health import describe_missing_machines
+from quorate.shards.frontends.monitoring.measured import DatabaseStatus
 from quorate.shards.logs import log
 from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.runtime.process.config import (
@@ -28,11 +28,11 @@ from quorate.shards.runtime.process.config import (
     NodeFailed,
     NodeRemoved,
     StartError,
-    address_text,
+    format_host_port,
 )
 from quorate.shards.runtime.process.faults import keep_running
 
-ROLE_S: Final = 0.1
+ROLE_POLL_S: Final = 0.1
 """How often a process on a database checks whether its role has changed."""
 
 LOST_PERCENT_MAX: Final = 20
@@ -71,60 +71,62 @@ async def run(
     ``served`` starts in the background once the node serves. ``waits_for_supervisor`` returns what the node
     still waits for, which is printed regularly for a supervisor that reads standard output. Raises Failure if
     the node cannot start or fails."""
-    ended: list[int] = []
+    received_signals: list[int] = []
     manager = ServiceManager()
     if settings.node.machines:
         sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
     try:
         with stop_signal(*STOPPING) as signals:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(_until_signal, signals, nursery.cancel_scope, manager, ended)
+                nursery.start_soon(_stop_on_signal, signals, nursery.cancel_scope, manager, received_signals)
                 if until_eof:
-                    nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-                beside = partial(_beside, settings, served)
+                    nursery.start_soon(wait_for_end_of_input, nursery.cancel_scope.cancel)
+                run_when_ready = partial(_run_when_ready, settings, served)
                 if settings.database is None:
-                    await manager.tell(status=f"opening {settings.node.data}")
+                    await manager.notify(status=f"opening {settings.node.data}")
                     running = await nursery.start(run_node, node_config(settings))
-                    nursery.start_soon(beside, running)
+                    nursery.start_soon(run_when_ready, running)
                     if waits_for_supervisor is not None:
-                        nursery.start_soon(_beat, running, waits_for_supervisor)
+                        nursery.start_soon(_print_heartbeats, running, waits_for_supervisor)
                     ready, waits_for = running.ready, running.waits_for
                     serves_others = running.serves_other_groups
-                    serving = partial(_serving, settings, None)
+                    serving = partial(_serving_status, settings, None)
                 else:
                     from quorate.shards.node.on_database import run_on_database  # Other nodes do not load it.
 
-                    run_it = partial(run_on_database, node_config(settings), settings.database, beside)
-                    process = await nursery.start(run_it)
-                    ready, waits_for = trio.Event(), partial(_database_needs, process)
-                    serving, serves_others = partial(_serving, settings, process), bool
-                    nursery.start_soon(_tell_roles, settings, process, ready)
+                    run_database_node = partial(
+                        run_on_database, node_config(settings), settings.database, run_when_ready
+                    )
+                    process = await nursery.start(run_database_node)
+                    ready, waits_for = trio.Event(), partial(_database_unmet_condition, process)
+                    serving, serves_others = partial(_serving_status, settings, process), bool
+                    nursery.start_soon(_report_role_changes, settings, process, ready)
                 report = partial(manager.report, ready, waits_for, serving, serves_others)
                 nursery.start_soon(keep_running, "telling the service manager", report)
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
-        found = leaf(error)
-        if isinstance(found, NodeRemoved):
+        cause = pick_main_error(error)
+        if isinstance(cause, NodeRemoved):
             # systemd would count an end before READY as a failure, and start the node again.
-            await manager.tell("READY=1", status=str(found))
-            notice(str(found))
+            await manager.notify("READY=1", status=str(cause))
+            notice(str(cause))
             return DONE
-        if isinstance(found, StartError | NodeFailed):
-            await manager.tell(status=str(found))
-            raise Failure(str(found)) from None
+        if isinstance(cause, StartError | NodeFailed):
+            await manager.notify(status=str(cause))
+            raise Failure(str(cause)) from None
         raise
-    await manager.tell(status="stopped")
-    return INTERRUPTED if ended == [signal.SIGINT] else DONE
+    await manager.notify(status="stopped")
+    return INTERRUPTED if received_signals == [signal.SIGINT] else DONE
 
 
-async def _beside(
-    settings: Settings, served: Callable[[], Awaitable[None]] | None, running: RunningNode
+async def _run_when_ready(
+    settings: Settings, on_serving: Callable[[], Awaitable[None]] | None, running: RunningNode
 ) -> None:
-    """Prints ``ready:`` once the node serves, and then runs ``served`` and the backups."""
+    """Prints ``ready:`` once the node serves, and then runs ``on_serving`` and the backups."""
     await running.ready.wait()
-    write_line(sys.stdout, f"ready: {address_text(settings.node.advertise)}")
+    write_line(sys.stdout, f"ready: {format_host_port(settings.node.advertise)}")
     async with trio.open_nursery() as nursery:
-        if served is not None:
-            nursery.start_soon(keep_running, "the work beside the node", served)
+        if on_serving is not None:
+            nursery.start_soon(keep_running, "the work beside the node", on_serving)
         if settings.backup is not None:
             tls = settings.node.tls
             schedule = Schedule(settings.backup, running.name, running.address, running.cluster, tls)
@@ -132,48 +134,55 @@ async def _beside(
             nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
 
 
-async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -> None:
+async def _print_heartbeats(running: RunningNode, waits_for: Callable[[RunningNode], str]) -> None:
     while True:
-        needed = waits_for(running)
-        more = SERVES_OTHERS if needed and running.serves_other_groups() else ""
-        write_line(sys.stdout, f"waits: {needed}{more}")
+        unmet_condition = waits_for(running)
+        suffix = SERVES_OTHERS if unmet_condition and running.serves_other_groups() else ""
+        write_line(sys.stdout, f"waits: {unmet_condition}{suffix}")
         if running.ready.is_set():
-            await trio.sleep(BEAT_S)
+            await trio.sleep(HEARTBEAT_S)
         else:
-            with trio.move_on_after(BEAT_S):
+            with trio.move_on_after(HEARTBEAT_S):
                 await running.ready.wait()
 
 
-async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:
+async def _report_role_changes(settings: Settings, process: DatabaseStatus, ready: trio.Event) -> None:
     """Prints ``standby:`` each time the process becomes able to take over. Sets ``ready`` once its cache is
     loaded."""
-    is_able, lack = False, ""
+    can_take_over, machine_problem = False, ""
     while True:
-        role, told, lack = process.role, lack, machines_lack(process)
-        if lack and lack != told:
-            notice(lack)
-        was_able, is_able = is_able, role == "standby" and not (process.problem or process.is_lagging or lack)
+        role, previous_problem, machine_problem = (
+            process.role,
+            machine_problem,
+            describe_missing_machines(process),
+        )
+        if machine_problem and machine_problem != previous_problem:
+            notice(machine_problem)
+        could_take_over, can_take_over = (
+            can_take_over,
+            role == "standby" and not (process.problem or process.is_lagging or machine_problem),
+        )
         if role != "loading":
             ready.set()
-        if is_able and not was_able:
-            write_line(sys.stdout, f"standby: {address_text(settings.node.advertise)}")
-        await trio.sleep(ROLE_S)
+        if can_take_over and not could_take_over:
+            write_line(sys.stdout, f"standby: {format_host_port(settings.node.advertise)}")
+        await trio.sleep(ROLE_POLL_S)
 
 
-def _database_needs(process: OnDatabase) -> str:
+def _database_unmet_condition(process: DatabaseStatus) -> str:
     if process.problem:
         return f"the database ({process.problem})"
     return "its cache to be loaded" if process.role == "loading" else ""
 
 
-def _serving(settings: Settings, process: OnDatabase | None) -> str:
+def _serving_status(settings: Settings, process: DatabaseStatus | None) -> str:
     is_standby = process is not None and process.role == "standby"
-    return "standing by" if is_standby else f"serving clients at {address_text(settings.node.advertise)}"
+    return "standing by" if is_standby else f"serving clients at {format_host_port(settings.node.advertise)}"
 
 
-async def _until_signal(
-    signals: AsyncIterator[int], scope: trio.CancelScope, manager: ServiceManager, ended: list[int]
+async def _stop_on_signal(
+    signals: AsyncIterator[int], scope: trio.CancelScope, manager: ServiceManager, received_signals: list[int]
 ) -> None:
-    ended.append(await anext(signals))
-    await manager.tell("STOPPING=1", status="handing leaderships over to other nodes")
+    received_signals.append(await anext(signals))
+    await manager.notify("STOPPING=1", status="handing leaderships over to other nodes")
     scope.cancel()

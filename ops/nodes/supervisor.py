@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.shards.logs import log
 
 PAUSE_S: Final = 2.0
@@ -29,13 +29,13 @@ PAUSE_MAX_S: Final = 4.0
 disk serves soon after there is space again."""
 GRACE_S: Final = 5.0
 """Seconds between SIGTERM and SIGKILL when a child is stopped."""
-BEAT_S: Final = 0.5
+HEARTBEAT_S: Final = 0.5
 """Seconds between a child's heartbeats, the ``waits:`` lines on its standard output."""
 SILENT_BEATS: Final = 4
 """A child that misses this many heartbeats counts as not serving."""
 HANGING_BEATS: Final = 120
 """A child that misses this many heartbeats is killed."""
-SILENT: Final = "its event loop, which stands still"
+STALLED_LOOP_CONDITION: Final = "its event loop, which stands still"
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +88,7 @@ async def supervise(
 
     When cancelled, it stops the process and waits for its end.
     """
-    backoff = Pauses(min(2 * pause_s, PAUSE_MAX_S), PAUSE_MAX_S)
+    backoff = RetryDelays(min(2 * pause_s, PAUSE_MAX_S), PAUSE_MAX_S)
     while True:
         # Give the child its own process group, so that Ctrl-C at the terminal does not reach it. Do not give
         # it its own session, since the kernel may divide CPU time by session first.
@@ -98,7 +98,7 @@ async def supervise(
         was_ready = False
         try:
             await events.send(Started(service.name, process.pid))
-            was_ready = await _Output(process, service, events).read()
+            was_ready = await _OutputReader(process, service, events).read()
             code = await process.wait()
         finally:
             if await stop(process, grace_s=service.grace_s):
@@ -107,14 +107,14 @@ async def supervise(
         if was_ready:
             backoff.reset()
         pause = pause_s if was_ready else backoff.next_s()
-        again = restart and not (service.finished is not None and service.finished.exists())
-        await events.send(Ended(service.name, process.pid, code, was_ready, pause if again else None))
-        if not again:
+        will_restart = restart and not (service.finished is not None and service.finished.exists())
+        await events.send(Ended(service.name, process.pid, code, was_ready, pause if will_restart else None))
+        if not will_restart:
             return
         await trio.sleep(pause)
 
 
-class _Output:
+class _OutputReader:
     """Reads a child's standard output, and watches it for ``ready:`` lines and heartbeats."""
 
     def __init__(
@@ -123,39 +123,39 @@ class _Output:
         self._process: Final = process
         self._service: Final = service
         self._events: Final = events
-        self._missed = 0
+        self._missed_beats = 0
         """Heartbeat intervals since the child's last heartbeat. Unlike elapsed time, this count does not grow
         while the whole host is paused."""
 
     async def read(self) -> bool:
         """Reads to the end. Returns whether there was a ``ready:`` line."""
-        ready, is_watched, rest, waits = False, False, b"", self._service.waits
+        ready, is_watched, partial_line, on_status = False, False, b"", self._service.waits
         assert self._process.stdout is not None
         async with trio.open_nursery() as nursery:
             async for chunk in self._process.stdout:
-                *lines, rest = (rest + chunk)[-65536:].split(b"\n")
+                *lines, partial_line = (partial_line + chunk)[-65536:].split(b"\n")
                 for line in lines:
                     if line.startswith(b"ready:") and not ready:
                         ready = True
                         await self._events.send(Ready(self._service.name, self._process.pid))
-                    elif line.startswith(b"waits:") and waits is not None:
-                        self._missed = 0
-                        waits(line.removeprefix(b"waits:").decode(errors="replace").strip())
+                    elif line.startswith(b"waits:") and on_status is not None:
+                        self._missed_beats = 0
+                        on_status(line.removeprefix(b"waits:").decode(errors="replace").strip())
                         if not is_watched:
                             is_watched = True
-                            nursery.start_soon(self._watch, waits)
+                            nursery.start_soon(self._kill_if_hanging, on_status)
             nursery.cancel_scope.cancel()
         return ready
 
-    async def _watch(self, waits: Callable[[str], object]) -> None:
-        while self._missed < self._service.hanging_beats:
-            await trio.sleep(BEAT_S)
-            self._missed += 1
-            if self._missed == SILENT_BEATS:
-                waits(SILENT)
+    async def _kill_if_hanging(self, on_status: Callable[[str], object]) -> None:
+        while self._missed_beats < self._service.hanging_beats:
+            await trio.sleep(HEARTBEAT_S)
+            self._missed_beats += 1
+            if self._missed_beats == SILENT_BEATS:
+                on_status(STALLED_LOOP_CONDITION)
         log.warning("a process hangs, and is ended", node=self._service.name, pid=self._process.pid)
         self._process.send_signal(signal.SIGABRT)  # Python then writes its call stacks to the log.
-        await trio.sleep(BEAT_S)
+        await trio.sleep(HEARTBEAT_S)
         self._process.kill()
 
 

@@ -11,37 +11,39 @@ from pathlib import Path
 from typing import Final
 
 from quorate.ops.cli.exits import Failure, UsageError
-from quorate.router.addresses import numeric_address, split_address
-from quorate.shards.runtime.process.config import address_text
+from quorate.router.addresses import parse_ip_address, split_address
+from quorate.shards.runtime.process.config import format_host_port
 
-UNIX: Final = "unix:"
+UNIX_PREFIX: Final = "unix:"
 
 
 @contextmanager
-def listening(address: str) -> Iterator[tuple[socket.socket, str]]:
+def open_listener(address: str) -> Iterator[tuple[socket.socket, str]]:
     """Yields a socket that listens at ``address``, and the address by which clients reach it. Raises
     Failure."""
     with ExitStack() as stack:
         try:
-            if address.startswith(UNIX):
-                opened = stack.enter_context(_unix(address.removeprefix(UNIX).removeprefix("//")))
+            if address.startswith(UNIX_PREFIX):
+                listener = stack.enter_context(
+                    _listen_unix(address.removeprefix(UNIX_PREFIX).removeprefix("//"))
+                )
             else:
-                opened = stack.enter_context(_tcp(address))
-                address = address_text(opened.getsockname()[:2])
+                listener = stack.enter_context(_listen_tcp(address))
+                address = format_host_port(listener.getsockname()[:2])
         except OSError as error:
             reason = os.strerror(error.errno).lower() if error.errno else str(error)
             raise Failure(f"cannot listen at {address}: {reason}; choose another --listen") from None
-        yield opened, address
+        yield listener, address
 
 
-def _tcp(address: str) -> socket.socket:
+def _listen_tcp(address: str) -> socket.socket:
     try:
         host, port = split_address(address)
     except ValueError:
         raise UsageError(f"--listen {address}: expected HOST:PORT or unix:PATH") from None
     if port > 65535:
         raise UsageError(f"--listen {address}: the port must be from 0 to 65535")
-    number = numeric_address("127.0.0.1" if host == "localhost" else host)
+    number = parse_ip_address("127.0.0.1" if host == "localhost" else host)
     if number is None or not number.is_loopback:
         raise UsageError(
             f"--listen {address}: the proxy has no TLS, so use 127.0.0.1, [::1] or unix:PATH; "
@@ -52,22 +54,22 @@ def _tcp(address: str) -> socket.socket:
 
 
 @contextmanager
-def _unix(name: str) -> Iterator[socket.socket]:
+def _listen_unix(name: str) -> Iterator[socket.socket]:
     if not name:
         raise UsageError("--listen unix: needs a path, as in unix:/run/app/quorate.sock")
     path = Path(name)
     if _is_stale(path):
         path.unlink(missing_ok=True)
-    with socket.socket(socket.AF_UNIX) as opened:
-        opened.bind(name)
-        own = path.stat()
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(name)
+        bound_stat = path.stat()
         try:
             path.chmod(0o600)  # In time: no client can connect before listen().
-            opened.listen(socket.SOMAXCONN)
-            yield opened
+            listener.listen(socket.SOMAXCONN)
+            yield listener
         finally:
             with suppress(FileNotFoundError):
-                if os.path.samestat(own, path.stat()):  # Otherwise the file belongs to a newer proxy.
+                if os.path.samestat(bound_stat, path.stat()):  # Otherwise the file belongs to a newer proxy.
                     path.unlink()
 
 

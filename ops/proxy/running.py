@@ -24,12 +24,12 @@ import trio
 
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
-from quorate.ops.cli.signals import end_of_input, received
+from quorate.ops.cli.signals import receive_signals, wait_for_end_of_input
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
-from quorate.router.links.dialing import plain_reason
+from quorate.router.links.dialing import format_os_error
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.dialect import API
@@ -43,9 +43,9 @@ from quorate.shards.runtime.process.garbage import collect_garbage
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
 
 CONNECTIONS_MAX: Final = 2000
-VARIABLE: Final = "QUORATE_PROXY_SECRET"
-FILE_VARIABLE: Final = "QUORATE_PROXY_SECRET_FILE"
-CHARS_MAX: Final = 1024
+SECRET_VARIABLE: Final = "QUORATE_PROXY_SECRET"
+SECRET_FILE_VARIABLE: Final = "QUORATE_PROXY_SECRET_FILE"
+SECRET_CHARS_MAX: Final = 1024
 NO_SECRET: Final = Denial(
     Cause.TOKEN, "the proxy's secret is missing or wrong: send it as `authorization: Bearer SECRET`"
 )
@@ -55,24 +55,26 @@ _PROGRAM: Final = Caller("")
 def find_secret(file: str | None) -> bytes:
     """Returns the proxy's secret from ``file``, or else from the environment variables. Creates the secret
     file if it is missing. Raises Failure."""
-    if not file and os.environ.get(VARIABLE):
-        return _checked(os.environ[VARIABLE], f"${VARIABLE}")
-    file = file or os.environ.get(FILE_VARIABLE)
+    if not file and os.environ.get(SECRET_VARIABLE):
+        return _validate_secret(os.environ[SECRET_VARIABLE], f"${SECRET_VARIABLE}")
+    file = file or os.environ.get(SECRET_FILE_VARIABLE)
     if not file:
-        raise UsageError(f"callers need a secret: set ${VARIABLE}, or let --secret-file FILE create one")
+        raise UsageError(
+            f"callers need a secret: set ${SECRET_VARIABLE}, or let --secret-file FILE create one"
+        )
     path = Path(file)
     try:
         if not path.exists():
-            _create(path)
+            _create_secret_file(path)
         if path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH) and path.is_file():
             notice(f"other users have access to the secret: run `chmod 600 {file}`")
-        with path.open(encoding="latin-1") as opened:
-            return _checked(opened.read(2 * CHARS_MAX), file)
+        with path.open(encoding="latin-1") as secret_file:
+            return _validate_secret(secret_file.read(2 * SECRET_CHARS_MAX), file)
     except OSError as error:
-        raise Failure(f"cannot use the secret file {file}: {plain_reason(error)}") from None
+        raise Failure(f"cannot use the secret file {file}: {format_os_error(error)}") from None
 
 
-def _create(path: Path) -> None:
+def _create_secret_file(path: Path) -> None:
     """Creates a file with a new random secret. The file appears atomically and with private permissions,
     since a program may be waiting for it."""
     with tempfile.NamedTemporaryFile("wb", buffering=0, dir=path.parent) as draft:
@@ -82,10 +84,10 @@ def _create(path: Path) -> None:
             os.link(draft.name, path)
 
 
-def _checked(text: str, source: str) -> bytes:
+def _validate_secret(text: str, source: str) -> bytes:
     secret = text.strip()
-    if not (0 < len(secret) <= CHARS_MAX and secret.isascii() and secret.isprintable()):
-        raise UsageError(f"{source}: a secret is one line of 1 to {CHARS_MAX} ASCII characters")
+    if not (0 < len(secret) <= SECRET_CHARS_MAX and secret.isascii() and secret.isprintable()):
+        raise UsageError(f"{source}: a secret is one line of 1 to {SECRET_CHARS_MAX} ASCII characters")
     return secret.encode()
 
 
@@ -131,7 +133,7 @@ class Proxy:
         to."""
         return False
 
-    def trouble(self) -> str:
+    def unavailable_reason(self) -> str:
         """Always returns an empty string, meaning no trouble: the proxy's programs have nowhere else to go,
         and their sessions survive an outage."""
         return ""
@@ -140,12 +142,12 @@ class Proxy:
         """Always False: the proxy's programs have no other endpoint to switch to."""
         return False
 
-    def misses_leader(self, group: GroupId) -> bool:
+    def lacks_leader(self, group: GroupId) -> bool:
         """Always False: the proxy's programs have no other endpoint to switch to."""
         return False
 
 
-async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:
+async def run(proxy: Proxy, listener: socket.socket, address: str, is_child: bool) -> None:
     """Serves the gRPC API on a listening socket until the proxy is stopped. Leaves the socket open."""
     service, stop = Service(proxy, proxy.gate), trio.Event()
     door = Door(proxy.gate, "the proxy", ClientLimits(CONNECTIONS_MAX))
@@ -154,22 +156,24 @@ async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool)
     anyio.current_time()
     raise_descriptor_limit()
     gc.freeze()
-    with received(signal.SIGTERM, signal.SIGHUP, *([] if is_child else [signal.SIGINT])) as signals:
+    with receive_signals(signal.SIGTERM, signal.SIGHUP, *([] if is_child else [signal.SIGINT])) as signals:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_follow_signals, signals, stop, nursery.cancel_scope)
+            nursery.start_soon(_stop_on_signals, signals, stop, nursery.cancel_scope)
             nursery.start_soon(collect_garbage)
             if is_child:
-                nursery.start_soon(end_of_input, stop.set)
+                nursery.start_soon(wait_for_end_of_input, stop.set)
             await nursery.start(service.run)
-            await nursery.start(port.run, [trio.SocketListener(trio.socket.from_stdlib_socket(opened.dup()))])
+            await nursery.start(
+                port.run, [trio.SocketListener(trio.socket.from_stdlib_socket(listener.dup()))]
+            )
             write_line(sys.stdout, f"ready: {address}")
             await stop.wait()
-            await service.unused()
+            await service.wait_until_unused()
             await port.leave()
             nursery.cancel_scope.cancel()
 
 
-async def _follow_signals(signals: AsyncIterator[int], stop: trio.Event, scope: trio.CancelScope) -> None:
+async def _stop_on_signals(signals: AsyncIterator[int], stop: trio.Event, scope: trio.CancelScope) -> None:
     await anext(signals)
     log.info("the proxy stops when no session is left; a second signal stops it now")
     stop.set()

@@ -17,31 +17,31 @@ if TYPE_CHECKING:
     from quorate.router.client.client import Client
 
 
-def _client_on(loop_scope: Literal["function", "class", "module", "package", "session"]) -> Any:
+def _make_client_fixture(loop_scope: Literal["function", "class", "module", "package", "session"]) -> Any:
     """A fixture that opens the client on the event loop of tests with this ``loop_scope``."""
 
     @pytest_asyncio.fixture(name=f"_quorate_asyncio_client_{loop_scope}", loop_scope=loop_scope)
     async def client(quorate_cluster: Cluster, quorate_namespace: str) -> AsyncIterator[Client]:
-        opened: asyncio.Future[Client] = asyncio.get_running_loop().create_future()
-        closing = asyncio.Event()
+        client_future: asyncio.Future[Client] = asyncio.get_running_loop().create_future()
+        should_close = asyncio.Event()
 
         async def keep_open() -> None:
             async with quorate_cluster.client(namespace=quorate_namespace) as client:
-                opened.set_result(client)
-                await closing.wait()
+                client_future.set_result(client)
+                await should_close.wait()
 
         task = asyncio.create_task(keep_open())
-        await asyncio.wait((task, opened), return_when=asyncio.FIRST_COMPLETED)
-        if opened.done():
-            yield opened.result()
-        closing.set()
+        await asyncio.wait((task, client_future), return_when=asyncio.FIRST_COMPLETED)
+        if client_future.done():
+            yield client_future.result()
+        should_close.set()
         await task
 
     return client
 
 
-on_function_loop = _client_on("function")
-on_class_loop = _client_on("class")
-on_module_loop = _client_on("module")
-on_package_loop = _client_on("package")
-on_session_loop = _client_on("session")
+on_function_loop = _make_client_fixture("function")
+on_class_loop = _make_client_fixture("class")
+on_module_loop = _make_client_fixture("module")
+on_package_loop = _make_client_fixture("package")
+on_session_loop = _make_client_fixture("session")

@@ -140,11 +140,11 @@ class Node:
         self._tell("reconnect")
         self._is_cut_off = False
 
-    def _tell(self, word: str) -> None:
+    def _tell(self, command: str) -> None:
         """Sends ``cut`` or ``reconnect`` to the node's process, and waits until it is done."""
         if self._is_frozen:
             raise RuntimeError(f"{self.name} is frozen; thaw it first")
-        self._running().tell(word)
+        self._running().tell(command)
 
     def _running(self) -> NodeProcess:
         """Returns the node's process. Raises RuntimeError if the node is stopped."""
@@ -210,8 +210,8 @@ class Cluster:
         self._grpc: Final = grpc
         self._count: Final = nodes
         self._options: Final = options
-        self._given: Final = directory
-        self._owner: Final = os.getpid()
+        self._directory: Final = directory
+        self._owner_pid: Final = os.getpid()
         """The id of the process that starts and ends the nodes. A forked child may also leave the ``with``
         block, and must not end them."""
         self._lock: Final = threading.Lock()
@@ -244,10 +244,10 @@ class Cluster:
         self, *, session_timeout: Duration = 10.0, namespace: str = "", name: str | None = None
     ) -> blocking.Client:
         """A client for threads, as :func:`quorate.blocking.connect` returns it."""
-        from quorate.router.blocking.client import client_of
+        from quorate.router.blocking.client import make_client
 
         attach = partial(self.client, session_timeout=session_timeout, namespace=namespace, name=name)
-        return client_of(attach, namespace)
+        return make_client(attach, namespace)
 
     def end_session(self, client: Client | blocking.Client) -> None:
         """Ends a client's session, as if the client had been cut off for too long. At once it loses its locks
@@ -283,7 +283,7 @@ class Cluster:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if os.getpid() != self._owner:
+        if os.getpid() != self._owner_pid:
             return
         failure = next(filter(None, (node.failure() for node in self.nodes)), None)
         self._close()
@@ -307,17 +307,20 @@ class Cluster:
         with self._lock, ExitStack() as resources:
             if self._resources is not None:
                 raise RuntimeError("a test cluster can be entered only once; make a new one")
-            started = launcher()
-            if self._given is None:
+            node_launcher = launcher()
+            if self._directory is None:
                 directory = Path(tempfile.mkdtemp(prefix="quorate-"))
                 resources.callback(shutil.rmtree, directory, ignore_errors=True)
-                started.ask(Delete(str(directory)))  # For the case that this process is killed.
+                node_launcher.ask(Delete(str(directory)))  # For the case that this process is killed.
             else:
-                directory = self._given.absolute()
+                directory = self._directory.absolute()
                 directory.mkdir(parents=True, exist_ok=True)
             names = [f"n{number}" for number in range(1, self._count + 1)]
-            clients = [_reserve(resources, self._port + at if self._port else 0) for at in range(self._count)]
-            peers = [_reserve(resources) for _ in names]
+            clients = [
+                _reserve_port(resources, self._port + index if self._port else 0)
+                for index in range(self._count)
+            ]
+            peers = [_reserve_port(resources) for _ in names]
             members = ",".join(f"{name}={peer}" for name, peer in zip(names, peers, strict=True))
             self.nodes = tuple(
                 Node(
@@ -329,7 +332,7 @@ class Cluster:
                         "listen": client,
                         "peer": peer,
                         "cluster": members,
-                        **({"grpc": _reserve(resources)} if self._grpc else {}),
+                        **({"grpc": _reserve_port(resources)} if self._grpc else {}),
                     },
                     directory,
                 )
@@ -360,19 +363,19 @@ def kill(*nodes: Node) -> None:
         process.wait_ended(STOP_S)
 
 
-def _reserve(resources: ExitStack, port: int = 0) -> str:
+def _reserve_port(resources: ExitStack, port: int = 0) -> str:
     """Reserves ``port``, or any free port, and returns its address. No other program gets the port until
     ``resources`` are closed. A node can still listen there, also after a restart, since both its socket and
     this one set ``SO_REUSEADDR``."""
-    reserved = resources.enter_context(socket.socket())
-    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder_socket = resources.enter_context(socket.socket())
+    holder_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        reserved.bind((HOST, port))
+        holder_socket.bind((HOST, port))
     except OSError as error:
         raise StartError(f"cannot use port {port} ({error.strerror}); choose another with port=") from error
-    port = reserved.getsockname()[1]
+    port = holder_socket.getsockname()[1]
     if sys.platform != "linux":
-        reserved.close()  # Other systems would not let the node listen.
+        holder_socket.close()  # Other systems would not let the node listen.
     return f"{HOST}:{port}"
 
 
@@ -420,9 +423,11 @@ def cluster(
     """
     if not 1 <= nodes <= NODES_MAX:
         raise ValueError(f"a test cluster has 1 to {NODES_MAX} nodes, not {nodes}")
-    last = 65_536 - nodes
-    if port is not None and (isinstance(port, bool) or not isinstance(port, int) or not 0 <= port <= last):
-        raise ValueError(f"port is {port!r}; give an int from 1 to {last}, or None for free ports")
+    highest_port = 65_536 - nodes
+    if port is not None and (
+        isinstance(port, bool) or not isinstance(port, int) or not 0 <= port <= highest_port
+    ):
+        raise ValueError(f"port is {port!r}; give an int from 1 to {highest_port}, or None for free ports")
     options: dict[str, str | int | list[str]] = {
         "groups": groups,
         "leaders": leaders,

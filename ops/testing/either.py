@@ -31,11 +31,11 @@ def can_await(thread: threading.Thread, plain_fixtures: Collection[str]) -> bool
     return False
 
 
-def _forwarded(name: str) -> Any:
+def _make_forwarder(name: str) -> Any:
     return lambda self, *arguments: getattr(self._chosen(), name)(*arguments)
 
 
-class Either:
+class DualModeProxy:
     """A proxy for the object ``blocking``. Whenever ``is_async()`` is true, it forwards to the corresponding
     object of the async ``client`` instead."""
 
@@ -45,16 +45,16 @@ class Either:
         self._is_async: Final = is_async
 
     @cached_property
-    def _twin(self) -> Any:
+    def _async_twin(self) -> Any:
         return self._blocking._path(self._async_client)
 
     def _chosen(self) -> Any:
         """Returns the object to forward to: the async one if ``is_async()``, otherwise the blocking one."""
-        return self._twin if self._is_async() else self._blocking
+        return self._async_twin if self._is_async() else self._blocking
 
-    def _wrapped(self, found: Any) -> Any:
-        is_handle = isinstance(found, Remote) and found._path is not None
-        return Either(found, self._async_client, self._is_async) if is_handle else found
+    def _wrap_if_handle(self, value: Any) -> Any:
+        is_handle = isinstance(value, Remote) and value._path is not None
+        return DualModeProxy(value, self._async_client, self._is_async) if is_handle else value
 
     def __getattribute__(self, name: str) -> Any:
         """Reports the current target's class as ``__class__``, so that ``isinstance`` works through the
@@ -62,23 +62,25 @@ class Either:
         return type(self._chosen()) if name == "__class__" else object.__getattribute__(self, name)
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._chosen(), name)
+        attribute = getattr(self._chosen(), name)
         if (
             self._is_async()
-            or not inspect.ismethod(found)
-            or "timeout" in inspect.signature(found).parameters
+            or not inspect.ismethod(attribute)
+            or "timeout" in inspect.signature(attribute).parameters
         ):
-            return self._wrapped(found)
+            return self._wrap_if_handle(attribute)
         # A method without a timeout does not block, and may return a handle, so wrap its result.
-        return lambda *given, **options: self._wrapped(getattr(self._chosen(), name)(*given, **options))
+        return lambda *arguments, **options: self._wrap_if_handle(
+            getattr(self._chosen(), name)(*arguments, **options)
+        )
 
-    def __deepcopy__(self, memo: object) -> Either:
+    def __deepcopy__(self, memo: object) -> DualModeProxy:
         return self
 
-    __aenter__ = _forwarded("__aenter__")
-    __aexit__ = _forwarded("__aexit__")
-    __aiter__ = _forwarded("__aiter__")
-    __enter__ = _forwarded("__enter__")
-    __exit__ = _forwarded("__exit__")
-    __iter__ = _forwarded("__iter__")
-    __repr__ = _forwarded("__repr__")
+    __aenter__ = _make_forwarder("__aenter__")
+    __aexit__ = _make_forwarder("__aexit__")
+    __aiter__ = _make_forwarder("__aiter__")
+    __enter__ = _make_forwarder("__enter__")
+    __exit__ = _make_forwarder("__exit__")
+    __iter__ = _make_forwarder("__iter__")
+    __repr__ = _make_forwarder("__repr__")

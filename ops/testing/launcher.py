@@ -32,7 +32,7 @@ class Launcher:
 
     def __init__(self, control: socket.socket) -> None:
         self._control: Final = control
-        self._codes: Final[dict[int, int | None]] = {}
+        self._exit_codes: Final[dict[int, int | None]] = {}
         """The exit code of each process that was started; None while it runs."""
         self._directories: Final[list[str]] = []
 
@@ -45,7 +45,7 @@ class Launcher:
                 if not line:
                     break
                 number, _, request = line.partition(b" ")
-                answer = self._answer(decoder.decode(request), descriptors)
+                answer = self._handle_request(decoder.decode(request), descriptors)
                 self._control.sendall(b"%s %d\n" % (number, answer))
         self._end()
 
@@ -61,17 +61,17 @@ class Launcher:
             descriptors += received
         return line, descriptors
 
-    def _answer(self, request: Request, descriptors: list[int]) -> int:
+    def _handle_request(self, request: Request, descriptors: list[int]) -> int:
         if isinstance(request, Start):
             return self._start(request, descriptors[0])
         if isinstance(request, Signal):
             # An exited process keeps its pid until it is reaped here, so the signal cannot hit another
             # process.
-            if self._code(request.pid, os.WNOHANG) is None:
+            if self._reap(request.pid, os.WNOHANG) is None:
                 os.kill(request.pid, request.number)
             return 0
         if isinstance(request, Wait):
-            return self._code(request.pid) or 0
+            return self._reap(request.pid) or 0
         if isinstance(request, Delete):
             self._directories.append(request.directory)
         return 0
@@ -79,12 +79,12 @@ class Launcher:
     def _start(self, request: Start, descriptor: int) -> int:
         pid = os.fork()
         if not pid:
-            self._be_node(request, descriptor)
+            self._run_as_node(request, descriptor)
         os.close(descriptor)
-        self._codes[pid] = None
+        self._exit_codes[pid] = None
         return pid
 
-    def _be_node(self, request: Start, descriptor: int) -> None:
+    def _run_as_node(self, request: Start, descriptor: int) -> None:
         """Runs the node in this forked process, and then exits the process."""
         code = 1
         try:
@@ -95,20 +95,20 @@ class Launcher:
         finally:
             os._exit(code)
 
-    def _code(self, pid: int, flags: int = 0) -> int | None:
-        if self._codes[pid] is None:
-            ended, status = os.waitpid(pid, flags)
-            if ended:
-                self._codes[pid] = os.waitstatus_to_exitcode(status)
-        return self._codes[pid]
+    def _reap(self, pid: int, flags: int = 0) -> int | None:
+        if self._exit_codes[pid] is None:
+            exited_pid, status = os.waitpid(pid, flags)
+            if exited_pid:
+                self._exit_codes[pid] = os.waitstatus_to_exitcode(status)
+        return self._exit_codes[pid]
 
     def _end(self) -> None:
         """Kills all nodes, waits for them, and deletes the registered directories."""
-        for pid in self._codes:
-            if self._code(pid, os.WNOHANG) is None:
+        for pid in self._exit_codes:
+            if self._reap(pid, os.WNOHANG) is None:
                 os.kill(pid, signal.SIGKILL)
-        for pid in self._codes:
-            self._code(pid)
+        for pid in self._exit_codes:
+            self._reap(pid)
         for directory in self._directories:
             shutil.rmtree(directory, ignore_errors=True)
 

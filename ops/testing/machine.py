@@ -12,7 +12,7 @@ from sortedcontainers import SortedDict
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.partitions.history import read_event
 from quorate.primitives.host.rows.layout import TARGET
 from quorate.primitives.levels import LEVEL
@@ -21,7 +21,7 @@ from quorate.primitives.registry import machines
 from quorate.primitives.replicated.interruption import WATCHDOG
 from quorate.primitives.types.machine.base import StateMachine
 from quorate.primitives.types.machine.calls import caught
-from quorate.primitives.types.machine.handle import FailedCall, check_id, read_failed
+from quorate.primitives.types.machine.handle import FailedCall, check_id, decode_failed_call
 from quorate.primitives.types.machine.loading import machine_name, register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.values import encode_arguments
@@ -54,7 +54,7 @@ __tracebackhide__: Final = True
 _SLOT: Final = SlotId(0)
 _EPOCH: Final = 1
 _TIMEOUT_MS: Final = 10_000
-_FIRES: Final = 100
+_TIMERS_PER_ENTRY: Final = 100
 """The maximum number of timers that one log entry fires, as in a cluster."""
 
 
@@ -97,8 +97,8 @@ class Caller:
     def __init__(self, machine: TestedMachine) -> None:
         self._machine: Final = machine
         self.id: Final = machine._next_id()
-        registered = machine._apply([encode_register(Register(self.id, 1, _TIMEOUT_MS))])
-        self.session: Final = int(registered.revision)
+        answer = machine._apply([encode_register(Register(self.id, 1, _TIMEOUT_MS))])
+        self.session: Final = int(answer.revision)
         """The session's number, which the state machine sees as ``self.session``."""
         self._sequence = 0
 
@@ -159,8 +159,10 @@ class TestedMachine:
         self._applier.initialize([_SLOT], _EPOCH)
         self._caller: Final = Caller(self)
         args, body = create_arguments("", "tested", MachineMachine.TYPE, 0, machine_name(kind).encode())
-        created = self._caller._send(CATALOG_ID, type=Type.CATALOG, op=CatalogOp.CREATE, args=args, body=body)
-        self._primitive: PrimitiveId = PrimitiveId(_SLOT, decode_found(created.result).revision)
+        create_answer = self._caller._send(
+            CATALOG_ID, type=Type.CATALOG, op=CatalogOp.CREATE, args=args, body=body
+        )
+        self._primitive: PrimitiveId = PrimitiveId(_SLOT, decode_catalog_entry(create_answer.result).revision)
         self._applier.watched.add(TARGET.pack(_SLOT, *self._primitive, 0))
 
     @property
@@ -190,12 +192,12 @@ class TestedMachine:
     def failed(self) -> list[FailedCall]:
         """Returns the timers and hooks that have failed, the oldest first."""
         rows: list[tuple[bytes, bytes]] = []
-        more = True
-        while more:
+        has_more = True
+        while has_more:
             args = [rows[-1][0] if rows else b"", PAGE_ROWS_MAX, True]
-            page, more = decode_page(self._query(QueryOp.FAILED, args, b""))
+            page, has_more = decode_page(self._query(QueryOp.FAILED, args, b""))
             rows += page
-        return [read_failed(*row) for row in rows]
+        return [decode_failed_call(*row) for row in rows]
 
     def retry(self, id: int) -> bool:
         """Runs a failed timer or hook again, with :attr:`kind`. Returns False if no failed call has this id.
@@ -206,10 +208,10 @@ class TestedMachine:
         """Removes a failed timer or hook. Returns False if no failed call has this id."""
         return bool(self._command(Op.DROP, check_id(id)))
 
-    def _command(self, op: int, *more: int) -> Value:
-        args = [machine_name(self.kind), self.kind.VERSION, *more]
-        sent = self._caller._send(self._primitive, type=MachineMachine.TYPE, op=op, args=args, body=b"")
-        return read_value(sent.result)
+    def _command(self, op: int, *extra_args: int) -> Value:
+        args = [machine_name(self.kind), self.kind.VERSION, *extra_args]
+        answer = self._caller._send(self._primitive, type=MachineMachine.TYPE, op=op, args=args, body=b"")
+        return read_value(answer.result)
 
     def ask(self, query: str, *arguments: Value) -> Any:
         """Returns the result of a query."""
@@ -229,8 +231,8 @@ class TestedMachine:
             args=args,
             body=body,
         )
-        with self._calling():
-            return _checked(decode_answer(self._applier.query(record, self._now_ms))).result
+        with self._guard_calls():
+            return _raise_if_error(decode_answer(self._applier.query(record, self._now_ms))).result
 
     def client(self) -> Caller:
         """Another client, with a session of its own."""
@@ -246,7 +248,7 @@ class TestedMachine:
             if due := applier.runner.take_due():
                 self._run(*due)
             elif (due_ms := applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
-                self._apply([encode_fire(Fire(_FIRES))])
+                self._apply([encode_fire(Fire(_TIMERS_PER_ENTRY))])
             else:
                 return
 
@@ -254,12 +256,12 @@ class TestedMachine:
         self._ids += 1
         return self._ids.to_bytes(16, "big")
 
-    def _run(self, *queue: Record) -> Answer:
+    def _run(self, *calls: Record) -> Answer:
         """Runs calls as a leader does, and applies their effects. Returns the last answer, or raises the
         first error."""
         applier = self._applier
-        with self._calling():
-            for record in queue:
+        with self._guard_calls():
+            for record in calls:
                 (records,) = applier.runner.run([record], [], self._now_ms, self.unix_ms)
                 answer = self._apply([encode_request(one) for one in records])
                 applier.runner.on_applied(records)
@@ -267,23 +269,23 @@ class TestedMachine:
             applier.comparing.failures.clear()
             if failures:
                 raise QuorateError(failures[0])
-            return _checked(answer) if isinstance(record, Command) else answer
+            return _raise_if_error(answer) if isinstance(record, Command) else answer
 
     def _apply(self, records: list[bytes]) -> Answer:
         """Applies an entry, takes its events, and returns its last answer."""
-        applied = self._applier.apply(encode_entry(self._now_ms, records, LEVEL))
+        result = self._applier.apply(encode_entry(self._now_ms, records, LEVEL))
         self._applier.flush(self._rows)
-        for _, event_id, row in applied.events:
+        for _, event_id, row in result.events:
             event = read_event(event_id, row)
             self.events.append((read_key(event.key), read_value(event.value)))
-        return decode_answer(applied.answers[-1] or b"")
+        return decode_answer(result.answers[-1] or b"")
 
     @contextmanager
-    def _calling(self) -> Iterator[None]:
+    def _guard_calls(self) -> Iterator[None]:
         """Limits the CPU time of the calls in this block. Chains a ``QuorateError`` to the original exception
         of the state machine, so that the test shows both."""
         causes: list[Exception] = []
-        catching, watching = caught.set(causes), WATCHDOG.set(self._watchdog)
+        caught_token, watchdog_token = caught.set(causes), WATCHDOG.set(self._watchdog)
         try:
             yield
         except QuorateError as error:
@@ -291,11 +293,11 @@ class TestedMachine:
                 raise error from causes[0]
             raise
         finally:
-            WATCHDOG.reset(watching)
-            caught.reset(catching)
+            WATCHDOG.reset(watchdog_token)
+            caught.reset(caught_token)
 
 
-def _checked(answer: Answer) -> Answer:
+def _raise_if_error(answer: Answer) -> Answer:
     if answer.code == Code.OK:
         return answer
     raise ERRORS.get(answer.code, QuorateError)(answer.result.decode())

@@ -19,9 +19,9 @@ import msgspec
 import trio
 
 from quorate.ops.cli import logs
-from quorate.ops.cli.exits import Failure, leaf, one_line
+from quorate.ops.cli.exits import Failure, one_line, pick_main_error
 from quorate.ops.cli.signals import stop_signal
-from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.event_loop import run_process
 from quorate.ops.nodes.options import Options
 from quorate.ops.nodes.serve import node_config
@@ -45,26 +45,26 @@ class SeverablePlatform:
         self.open_store: Final = system.open_store
 
 
-def run(order: Start, channel: socket.socket) -> int:
+def run(request: Start, channel: socket.socket) -> int:
     """Runs the node until TERM or until ``channel`` ends. Returns the exit code."""
-    output = os.open(order.log, os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o600)
+    output = os.open(request.log, os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o600)
     for descriptor, target in ((0, os.open(os.devnull, os.O_RDONLY)), (1, output), (2, output)):
         os.dup2(target, descriptor)
     # The node's previous process may still be stopping. It holds this lock to its very end.
-    lock = os.open(f"{order.options['data']}.lock", os.O_CREAT | os.O_RDWR, 0o600)
+    lock = os.open(f"{request.options['data']}.lock", os.O_CREAT | os.O_RDWR, 0o600)
     fcntl.flock(lock, fcntl.LOCK_EX)
-    os.environ[SALT_VARIABLE] = order.salt
-    sys.path += [folder for folder in order.folders if folder not in sys.path]
+    os.environ[SALT_VARIABLE] = request.salt
+    sys.path += [folder for folder in request.folders if folder not in sys.path]
     try:
-        options = msgspec.convert(order.options, Options)
-        chosen = settings(options)
-        logs.configure(chosen.log_level)
-        run_process(options, partial(_serve, node_config(chosen), channel))
+        options = msgspec.convert(request.options, Options)
+        node_settings = build_settings(options)
+        logs.configure(node_settings.log_level)
+        run_process(options, partial(_serve, node_config(node_settings), channel))
     except (Failure, StartError, NodeFailed, BaseExceptionGroup) as error:
-        found = leaf(error)
-        if not isinstance(found, Failure | StartError | NodeFailed):
+        cause = pick_main_error(error)
+        if not isinstance(cause, Failure | StartError | NodeFailed):
             raise
-        channel.sendall(f"failed {one_line(found)}\n".encode())
+        channel.sendall(f"failed {one_line(cause)}\n".encode())
         return 1
     return 0
 
@@ -72,32 +72,32 @@ def run(order: Start, channel: socket.socket) -> int:
 async def _serve(config: NodeConfig, channel: socket.socket) -> None:
     platform = SeverablePlatform()
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(channel))
-    sending = trio.Lock()  # The test may read `ready` and send a command before that send has returned.
+    send_lock = trio.Lock()  # The test may read `ready` and send a command before that send has returned.
     with stop_signal(signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_obey, stream, sending, platform.network, nursery.cancel_scope)
-            nursery.start_soon(_until_terminated, signals, nursery.cancel_scope)
+            nursery.start_soon(_handle_commands, stream, send_lock, platform.network, nursery.cancel_scope)
+            nursery.start_soon(_cancel_on_signal, signals, nursery.cancel_scope)
             running = await nursery.start(partial(run_node, config, platform=platform))
             await running.ready.wait()
-            async with sending:
+            async with send_lock:
                 await stream.send_all(b"ready\n")
 
 
-async def _obey(
-    stream: trio.SocketStream, sending: trio.Lock, network: SeverableNetwork, scope: trio.CancelScope
+async def _handle_commands(
+    stream: trio.SocketStream, send_lock: trio.Lock, network: SeverableNetwork, scope: trio.CancelScope
 ) -> None:
     """Executes the test's ``cut`` and ``reconnect`` commands. The test sends the next command only after the
     previous one is answered."""
-    while word := await stream.receive_some():
-        if word == b"cut\n":
+    while command := await stream.receive_some():
+        if command == b"cut\n":
             network.cut()
         else:
             network.reconnect()
-        async with sending:
-            await stream.send_all(word)
+        async with send_lock:
+            await stream.send_all(command)
     scope.cancel()
 
 
-async def _until_terminated(signals: AsyncIterator[int], scope: trio.CancelScope) -> None:
+async def _cancel_on_signal(signals: AsyncIterator[int], scope: trio.CancelScope) -> None:
     await anext(signals)
     scope.cancel()

@@ -29,7 +29,7 @@ _RUNS: Final = pytest.StashKey[dict[str, int]]()
 """For each test id: how many namespaces the test has been given so far."""
 _CLIENT: Final = pytest.StashKey[object]()
 """The value of a test's ``quorate_client``."""
-_PLAIN: Final = pytest.StashKey[set[str]]()
+_SYNC_FIXTURES: Final = pytest.StashKey[set[str]]()
 """The names of a test's fixtures that are not async."""
 
 
@@ -58,8 +58,8 @@ def quorate_namespace(request: pytest.FixtureRequest) -> str:
         return f"{name}-{secrets.token_hex(4)}"
     # With a fixed salt the namespace must be deterministic, since it also affects which slots the names get.
     # A test that runs a second time still needs a new namespace.
-    so_far = request.config.stash.setdefault(_RUNS, {})
-    runs = so_far[test.nodeid] = so_far.get(test.nodeid, 0) + 1
+    run_counts = request.config.stash.setdefault(_RUNS, {})
+    runs = run_counts[test.nodeid] = run_counts.get(test.nodeid, 0) + 1
     return f"{name}-{hashlib.sha256(f'{runs} {test.nodeid}'.encode()).hexdigest()[:8]}"
 
 
@@ -85,13 +85,13 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
     ``quorate_client`` for each test."""
     functions = fixturedef.func, inspect.unwrap(fixturedef.func)
     if not any(inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one) for one in functions):
-        find = request.getfixturevalue
-        request.node.stash.setdefault(_PLAIN, set()).add(fixturedef.argname)
+        get_fixture_value = request.getfixturevalue
+        request.node.stash.setdefault(_SYNC_FIXTURES, set()).add(fixturedef.argname)
 
         def find_for_plain(argname: str) -> Any:
-            value = find(argname)
+            value = get_fixture_value(argname)
             is_ours = argname == "quorate_client" and value is request.node.stash.get(_CLIENT, _CLIENT)
-            return find(_plain_client_fixture(request, fixturedef)) if is_ours else value
+            return get_fixture_value(_plain_client_fixture(request, fixturedef)) if is_ours else value
 
         request.getfixturevalue = find_for_plain  # Only this fixture uses this request.
     yield
@@ -99,7 +99,7 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
 
 def _plain_client_fixture(request: pytest.FixtureRequest, fixturedef: Any) -> str:
     """Returns the name of the fixture that provides the client for a non-async fixture."""
-    from quorate.ops.testing.awaited import awaited_fixtures
+    from quorate.ops.testing.awaited import find_awaited_fixtures
     from quorate.router.client.client import Client
 
     parameter = inspect.signature(fixturedef.func).parameters.get("quorate_client")
@@ -109,7 +109,7 @@ def _plain_client_fixture(request: pytest.FixtureRequest, fixturedef: Any) -> st
         plugins = [plugin for _, plugin in request.config.pluginmanager.list_name_plugin()]
         modules = filter(inspect.ismodule, [request.module, *reversed(plugins)])
         scopes = [vars(one) for one in (*inspect.getmro(request.cls or object), *modules)]
-        if fixturedef.argname in awaited_fixtures(_test_function(request.node), scopes):
+        if fixturedef.argname in find_awaited_fixtures(_test_function(request.node), scopes):
             return "_quorate_either_client"
     return "_quorate_blocking_client"
 
@@ -167,10 +167,10 @@ def _quorate_test_client(request: pytest.FixtureRequest) -> object:
 def _quorate_either_client(
     _quorate_blocking_client: blocking.Client, _quorate_test_client: Client, request: pytest.FixtureRequest
 ) -> object:
-    from quorate.ops.testing.either import Either, can_await
+    from quorate.ops.testing.either import DualModeProxy, can_await
 
-    is_async = partial(can_await, threading.current_thread(), request.node.stash[_PLAIN])
-    return Either(_quorate_blocking_client, _quorate_test_client, is_async)
+    is_async = partial(can_await, threading.current_thread(), request.node.stash[_SYNC_FIXTURES])
+    return DualModeProxy(_quorate_blocking_client, _quorate_test_client, is_async)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -178,12 +178,12 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     """Repairs the cluster after a test, which may have damaged it."""
     failure = None
     arguments = getattr(item, "funcargs", {})
-    used, request = arguments.get("quorate_cluster"), arguments.get("request")
+    used_cluster, request = arguments.get("quorate_cluster"), arguments.get("request")
     if request is not None and "quorate_cluster" in {*request.fixturenames} - {*request.node.fixturenames}:
-        used = request.getfixturevalue("quorate_cluster")  # The test requested it dynamically, too.
-    if used is not None:
+        used_cluster = request.getfixturevalue("quorate_cluster")  # The test requested it dynamically, too.
+    if used_cluster is not None:
         try:
-            used.heal().wait()
+            used_cluster.heal().wait()
         except Exception as error:
             failure = error
     outcome = yield

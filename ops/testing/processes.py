@@ -22,7 +22,7 @@ from quorate.ops.cli.signals import describe_exit
 from quorate.ops.testing.requests import Flags, Request, Signal, Start, Wait
 from quorate.shards.requirements import require_rocksdb
 from quorate.shards.runtime.process.config import SALT_VARIABLE, StartError
-from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
 _LOG_LINES: Final = 20
 """The number of lines from the end of a node's log that an error message includes."""
@@ -34,17 +34,17 @@ class Launcher:
     def __init__(self) -> None:
         require_rocksdb()
         self._lock: Final = threading.Lock()
-        self._control, theirs = socket.socketpair()
+        self._control, child_socket = socket.socketpair()
         self._errors: Final = tempfile.TemporaryFile()  # noqa: SIM115  # open as long as the process
-        with theirs:
+        with child_socket:
             self._process: Final = subprocess.Popen(
                 [sys.executable, "-P", "-m", "quorate.ops.testing.launcher"],
-                stdin=theirs.fileno(),
+                stdin=child_socket.fileno(),
                 stdout=self._errors,
                 stderr=self._errors,
                 process_group=0,  # Ctrl-C at the terminal is for the tests.
             )
-        self._number = 0
+        self._request_number = 0
         """The sequence number of the last request."""
         close_in_children(self._control.close)
 
@@ -57,26 +57,30 @@ class Launcher:
         if self._control.fileno() < 0:
             raise RuntimeError("a test cluster belongs to the process that started it, not to its forks")
         with self._lock:
-            self._number += 1
-            line = b"%d %s\n" % (self._number, msgspec.json.encode(request))
+            self._request_number += 1
+            line = b"%d %s\n" % (self._request_number, msgspec.json.encode(request))
             descriptors = [] if channel is None else [channel.fileno()]
             try:
                 socket.send_fds(self._control, [line], descriptors)
                 with self._control.makefile("rb", buffering=0) as answers:
                     for answer in answers:
                         number, _, value = answer.partition(b" ")
-                        if int(number) == self._number:  # Ctrl-C may have left answers to earlier requests.
+                        if (
+                            int(number) == self._request_number
+                        ):  # Ctrl-C may have left answers to earlier requests.
                             return int(value)
             except ConnectionError:
                 pass  # The launcher has exited; report why below.
         self._process.wait()
         self._errors.seek(0)
-        said = self._errors.read().decode(errors="replace").strip()
-        raise RuntimeError(f"the process that starts nodes {describe_exit(self._process.returncode)}: {said}")
+        output = self._errors.read().decode(errors="replace").strip()
+        raise RuntimeError(
+            f"the process that starts nodes {describe_exit(self._process.returncode)}: {output}"
+        )
 
     def close(self) -> None:
         """Ends the process, with all nodes that it started, and waits for that."""
-        keep_in_children(self._control.close)
+        cancel_close_in_children(self._control.close)
         self._control.close()
         self._process.wait()
         self._errors.close()
@@ -113,13 +117,13 @@ class NodeProcess:
         self._name: Final = options["name"]
         self._log: Final = log
         self._log_start: Final = log.stat().st_size if log.exists() else 0
-        self._channel, theirs = socket.socketpair()
+        self._channel, child_socket = socket.socketpair()
         folders = [os.path.abspath(folder) for folder in sys.path]
         start = Start(options, str(log), folders, os.environ.get(SALT_VARIABLE, ""))
-        with theirs:
-            self.pid: Final = self._launcher.ask(start, theirs)
+        with child_socket:
+            self.pid: Final = self._launcher.ask(start, child_socket)
         self._changed: Final = threading.Condition()
-        self._is_read = False
+        self._has_reader = False
         """Whether a thread is currently reading the channel. Other threads wait for its results."""
         self._received = b""
         self._answers = 0
@@ -136,9 +140,9 @@ class NodeProcess:
 
     def wait_ready(self, seconds: float) -> None:
         """Waits until the node serves. Raises StartError."""
-        reached = self._wait(lambda: self._is_ready or self._has_ended, seconds)
+        is_in_time = self._wait(lambda: self._is_ready or self._has_ended, seconds)
         if not self._is_ready:
-            raise self.failure(None if reached else f"does not serve after {seconds:g} s")
+            raise self.failure(None if is_in_time else f"does not serve after {seconds:g} s")
 
     def has_ended(self) -> bool:
         return self._wait(lambda: self._has_ended, 0.0)
@@ -166,18 +170,18 @@ class NodeProcess:
         deadline = None if seconds is None else time.monotonic() + seconds
         with self._changed:
             while not is_reached():
-                left = None if deadline is None else max(0.0, deadline - time.monotonic())
-                if self._is_read:
-                    if not self._changed.wait(left):
+                seconds_left = None if deadline is None else max(0.0, deadline - time.monotonic())
+                if self._has_reader:
+                    if not self._changed.wait(seconds_left):
                         return False
                     continue
-                self._is_read = True
+                self._has_reader = True
                 self._changed.release()
                 try:
-                    data = self._read(left)
+                    data = self._read(seconds_left)
                 finally:
                     self._changed.acquire()
-                    self._is_read = False
+                    self._has_reader = False
                     self._changed.notify_all()
                 if data is None:
                     return False

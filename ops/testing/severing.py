@@ -66,7 +66,7 @@ class SeverableNetwork:
         await self.connected()
         await SYSTEM.wait_writable(descriptor)
 
-    def poller(self) -> Poller:
+    def new_poller(self) -> Poller:
         poller = _PausablePoller()
         self._pollers.append(poller)
         return poller
@@ -122,7 +122,7 @@ class _PausablePoller(SystemPoller):
 
     def pause(self) -> None:
         """Stops reporting sockets."""
-        paused = {fd: arrived for fd, arrived in self._watching.items() if fd != self.wakeup_read_fd}
+        paused = {fd: on_readable for fd, on_readable in self._callbacks.items() if fd != self.wakeup_read_fd}
         for fd in paused:
             super().forget(fd)
         self._paused = paused
@@ -130,5 +130,5 @@ class _PausablePoller(SystemPoller):
     def resume(self) -> None:
         """Reports sockets again, and first those that became readable meanwhile."""
         paused, self._paused = self._paused or {}, None
-        for fd, arrived in paused.items():
-            super().watch(fd, arrived)
+        for fd, on_readable in paused.items():
+            super().watch(fd, on_readable)

@@ -14,21 +14,26 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ops.backups.archive import BackupDamaged
-from quorate.ops.backups.restoring import Reading
+from quorate.ops.backups.restoring import BackupScan
 from quorate.ops.cli.exits import Failure, reported_as
 from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.sources import Primitive
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.applier import Applier, ApplierLimits
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, decode_listed, lookup_query
+from quorate.primitives.host.partitions.catalog import (
+    CatalogOp,
+    decode_catalog_entry,
+    decode_listing_page,
+    lookup_query,
+)
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.records import Query, decode_answer
 from quorate.router.slots import slot_of_name, slot_of_partition
-from quorate.shards.node.offline.ownership import keep_only
-from quorate.shards.node.offline.reservations import committed_in, settle
+from quorate.shards.node.offline.ownership import keep_only_slots
+from quorate.shards.node.offline.reservations import find_committed_attempts, settle
 from quorate.shards.replica.system.machine import SystemMachine
 from quorate.shards.replica.system.placement import machines_of
 from quorate.shards.replica.system.records import state_query
@@ -66,7 +71,7 @@ class BackupSource:
         self._database: Final = database
         self._namespace: Final = namespace
         self._groups: Final = sorted(groups - {SYSTEM_GROUP})
-        self._applier: Final = lru_cache(_OPEN_GROUPS_MAX)(self._open)
+        self._get_applier: Final = lru_cache(_OPEN_GROUPS_MAX)(self._open_settled_applier)
         system = SystemMachine()
         machines = {**machines_of(SYSTEM_GROUP), SystemMachine.TYPE: system}
         Applier(SYSTEM_GROUP, _Rows(database, SYSTEM_GROUP), machines).query(state_query())
@@ -76,23 +81,23 @@ class BackupSource:
         self._owners: Final[dict[int, tuple[int, GroupId]]] = {}
         """Each slot's epoch and group. A slot that was moving may be in two groups; the one with the higher
         epoch counts."""
-        self._committed: Final[set[bytes]] = set()
+        self._committed_transactions: Final[set[bytes]] = set()
         for group in self._groups:
-            with closing(self._stored(group)) as applier:
-                self._committed.update(committed_in(applier))
-                owned = applier.slots.owned()
-            for slot, epoch in owned.items():
+            with closing(self._raw_applier(group)) as applier:
+                self._committed_transactions.update(find_committed_attempts(applier))
+                owned_slots = applier.slots.list_owned()
+            for slot, epoch in owned_slots.items():
                 self._owners[slot] = max(self._owners.get(slot, (0, SYSTEM_GROUP)), (epoch, group))
 
     async def namespaces(self) -> list[str]:
-        found: set[str] = set()
+        namespaces: set[str] = set()
         for group in self._groups:
-            inspection = self._applier(group).inspection
+            inspection = self._get_applier(group).inspection
             start: bytes | None = b""
             while start is not None:
-                counted, start = inspection.count_namespaces(start, PAGE_ROWS_MAX, PAGE_ROWS_MAX)
-                found.update(counted)
-        return sorted(found)
+                counts, start = inspection.count_namespaces(start, PAGE_ROWS_MAX, PAGE_ROWS_MAX)
+                namespaces.update(counts)
+        return sorted(namespaces)
 
     async def names(self, prefix: str) -> list[str]:
         names: set[str] = set()
@@ -101,53 +106,55 @@ class BackupSource:
             after = ""
             while True:
                 args = [self._namespace, prefix, after, PAGE_ROWS_MAX, 0]
-                page, after = decode_listed(self._answer(group, query._replace(args=args)))
-                names.update(listed.name for listed in page)
+                page, after = decode_listing_page(self._query_group(group, query._replace(args=args)))
+                names.update(entry.name for entry in page)
                 if not after:
                     break
         return sorted(names)
 
     async def find(self, name: str) -> Primitive | None:
-        row = self._route(self._lookup(name))
-        if not row or decode_found(row).deleting:
+        row = self._query_slot_owner(self._lookup_query(name))
+        if not row or decode_catalog_entry(row).deleting:
             return None
-        return Primitive.of(self._salt, self._namespace, name, decode_found(row))
+        return Primitive.from_lookup(self._salt, self._namespace, name, decode_catalog_entry(row))
 
     async def settings(self, name: str) -> bytes:
-        return decode_found(
-            self._route(self._lookup(name)._replace(args=[self._namespace, name, True]))
+        return decode_catalog_entry(
+            self._query_slot_owner(self._lookup_query(name)._replace(args=[self._namespace, name, True]))
         ).config
 
     async def ask(self, ref: Reference, partition: int, op: int, args: list[Any], body: bytes) -> bytes:
         id = ref.only
         assert id is not None
         slot = slot_of_partition(self._salt, id, partition) if ref.partitions else id.slot
-        target = self._lookup(ref.name)._replace(slot=slot, primitive=id, partition=partition, type=ref.type)
-        return self._route(target._replace(op=op, args=args, body=body))
+        target = self._lookup_query(ref.name)._replace(
+            slot=slot, primitive=id, partition=partition, type=ref.type
+        )
+        return self._query_slot_owner(target._replace(op=op, args=args, body=body))
 
-    def _lookup(self, name: str) -> Query:
+    def _lookup_query(self, name: str) -> Query:
         return lookup_query(slot_of_name(self._salt, self._namespace, name), 0, self._namespace, name)
 
-    def _route(self, query: Query) -> bytes:
+    def _query_slot_owner(self, query: Query) -> bytes:
         epoch, group = self._owners[query.slot]
-        return self._answer(group, query._replace(epoch=epoch))
+        return self._query_group(group, query._replace(epoch=epoch))
 
-    def _answer(self, group: GroupId, query: Query) -> bytes:
-        code, _, result = decode_answer(self._applier(group).query(query))
+    def _query_group(self, group: GroupId, query: Query) -> bytes:
+        code, _, result = decode_answer(self._get_applier(group).query(query))
         if code not in (Code.OK, Code.CONDITION, Code.UNKNOWN_PRIMITIVE):
             raise Failure(
                 f"cannot read group {group} of the backup: {result.decode(errors='replace') or code}"
             )
         return result if code == Code.OK else b""
 
-    def _stored(self, group: GroupId) -> Applier:
+    def _raw_applier(self, group: GroupId) -> Applier:
         return Applier(group, _Rows(self._database, group), machines_of(group), limits=_LIMITS)
 
-    def _open(self, group: GroupId) -> Applier:
-        applier = self._stored(group)
+    def _open_settled_applier(self, group: GroupId) -> Applier:
+        applier = self._raw_applier(group)
         # Unfreeze slots that were moving, in memory only.
-        keep_only(applier, applier.slots.owned(), lambda: None)
-        settle(applier, self._committed)
+        keep_only_slots(applier, applier.slots.list_owned(), lambda: None)
+        settle(applier, self._committed_transactions)
         return applier
 
 
@@ -157,13 +164,13 @@ def open_backup(path: Path, namespace: str) -> Iterator[BackupSource]:
     with closing(sqlite3.connect("")) as database:
         try:
             with reported_as(Failure, BackupDamaged):
-                groups = _fill(database, Reading(path))
+                groups = _load_rows(database, BackupScan(path))
         except sqlite3.OperationalError as error:
             raise Failure(f"cannot unpack {path}: {error}; set TMPDIR to a directory with space") from None
         yield BackupSource(database, groups, namespace)
 
 
-def _fill(database: sqlite3.Connection, reading: Reading) -> set[GroupId]:
+def _load_rows(database: sqlite3.Connection, reading: BackupScan) -> set[GroupId]:
     database.execute("PRAGMA journal_mode = OFF")
     database.execute("CREATE TABLE state (grp INTEGER, key BLOB, value BLOB, PRIMARY KEY (grp, key))")
     groups: set[GroupId] = set()

@@ -16,33 +16,37 @@ from typing import IO, Any, Final
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.lines import FORMAT, VERSION, Fields, Line
-from quorate.ops.transfer.loaders import LOADERS, Entry, Plan, Write, plan_of
+from quorate.ops.transfer.loaders import LOADERS, Entry, Plan, Write, parse_plan
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import command
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import U32, Type
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 BATCH_ENTRIES: Final = 2000
 _BATCH_BYTES: Final = 4 << 20
 _LINE_MAX: Final = 64 << 20
-_NO_EXPORT: Final = f'not an export: expected {{"format": "{FORMAT}", ...}}, as `quorate export` writes it'
-_PRETTY: Final = (
+_NOT_AN_EXPORT_ERROR: Final = (
+    f'not an export: expected {{"format": "{FORMAT}", ...}}, as `quorate export` writes it'
+)
+_PRETTY_JSON_ERROR: Final = (
     "the object continues on the next line, as in pretty-printed JSON; "
     "put each object on one line with `jq -c . FILE`"
 )
-_ARRAY: Final = "a JSON array; if it holds an export, put each object on one line with `jq -c '.[]' FILE`"
+_JSON_ARRAY_ERROR: Final = (
+    "a JSON array; if it holds an export, put each object on one line with `jq -c '.[]' FILE`"
+)
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> Line:
+def _dict_without_duplicates(pairs: list[tuple[str, Any]]) -> Line:
     line = dict(pairs)
     if len(line) < len(pairs):
         raise ValueError("an object has two fields with the same name")
     return line
 
 
-_decode: Final = json.JSONDecoder(object_pairs_hook=_unique).decode
+_decode: Final = json.JSONDecoder(object_pairs_hook=_dict_without_duplicates).decode
 
 
 class CheckedFile:
@@ -57,7 +61,7 @@ class CheckedFile:
         """A hash that identifies the file, whatever its encoding and line endings."""
         self._spool: Final = spool
         self._offsets: Final[dict[str, int]] = {}
-        self._number = 0
+        self._line_number = 0
         """The number of the line that is being read."""
 
     def read(self, stream: IO[bytes], name: str) -> None:
@@ -78,7 +82,7 @@ class CheckedFile:
             reason = str(error)
         else:
             return
-        raise Failure(f"{name}, line {max(1, self._number)}: {reason}; nothing was imported")
+        raise Failure(f"{name}, line {max(1, self._line_number)}: {reason}; nothing was imported")
 
     def batches(self, plan: Plan) -> Iterator[list[Entry]]:
         """The entries of a primitive, in batches of a bounded size."""
@@ -95,15 +99,15 @@ class CheckedFile:
                 batch, size = [], 0
 
     def _lines(self, stream: IO[bytes], progress: Progress) -> Iterator[Fields]:
-        lines = _split(stream)
+        lines = _decode_lines(stream)
         for line in lines:
-            self._number += 1
+            self._line_number += 1
             progress.advance()
             if len(line) > _LINE_MAX:
                 raise ValueError(f"longer than {_LINE_MAX} characters")
             if text := line.strip():
                 if not self.plans and not text.startswith("{"):
-                    raise ValueError(_ARRAY if text.startswith("[") else _NO_EXPORT)
+                    raise ValueError(_JSON_ARRAY_ERROR if text.startswith("[") else _NOT_AN_EXPORT_ERROR)
                 self.digest.update(text.encode())
                 try:
                     decoded = _decode(text)
@@ -111,14 +115,14 @@ class CheckedFile:
                     # A truncated line is followed by the end of the file or by another object. Anything else
                     # suggests pretty-printed JSON.
                     if error.pos == len(text) and not next(filter(str.strip, lines), "{").startswith("{"):
-                        raise ValueError(_PRETTY) from None
+                        raise ValueError(_PRETTY_JSON_ERROR) from None
                     raise
                 yield Fields(decoded)
 
     def _read(self, lines: Iterator[Fields]) -> None:
         header = next(lines, None)
         if header is None or header.take("format", None, None) != FORMAT:
-            raise ValueError("the file is empty" if header is None else _NO_EXPORT)
+            raise ValueError("the file is empty" if header is None else _NOT_AN_EXPORT_ERROR)
         if (version := header.take("version", int)) != VERSION:
             raise ValueError(
                 f"the format has version {version}, not {VERSION}: use the release that wrote it"
@@ -131,7 +135,7 @@ class CheckedFile:
                     raise ValueError("more follows the end of the export: import one export at a time")
                 return
             if plan is None or fields.has("primitive"):
-                plan = self._add_plan(plan_of(fields))
+                plan = self._add_plan(parse_plan(fields))
             else:
                 self._add_entry(plan, LOADERS[plan.type_name](plan, fields))
             fields.finish()
@@ -139,7 +143,7 @@ class CheckedFile:
 
     def _add_plan(self, plan: Plan) -> Plan:
         if plan.name in self.plans:
-            raise ValueError(f"{shown_name(plan.name)} is in the file twice")
+            raise ValueError(f"{format_name(plan.name)} is in the file twice")
         args, body = create_arguments("", plan.name, plan.type, plan.partitions, plan.config)
         command(Type.CATALOG, CatalogOp.CREATE).measure(args, body)
         for write in plan.before + plan.after:
@@ -158,26 +162,26 @@ class CheckedFile:
 
     def _check_counts(self, fields: Fields) -> None:
         counts = {"primitives": len(self.plans), "entries": sum(plan.entries for plan in self.plans.values())}
-        for what, count in counts.items():
-            if (expected := fields.take(what, int, count)) != count:
+        for field_name, count in counts.items():
+            if (expected := fields.take(field_name, int, count)) != count:
                 raise ValueError(
-                    f"the export had {expected} {what}, and the file has {count}: if you edited it, "
-                    f'remove "{what}" from this line'
+                    f"the export had {expected} {field_name}, and the file has {count}: if you edited it, "
+                    f'remove "{field_name}" from this line'
                 )
         fields.finish()
 
 
-def _split(stream: IO[bytes]) -> Iterator[str]:
+def _decode_lines(stream: IO[bytes]) -> Iterator[str]:
     """Yields the stream's lines, in any encoding that JSON allows. Invalid bytes become lone surrogates, so
     the error is raised for the line that contains them."""
     data = stream.read(1 << 16)
     encoding = json.detect_encoding(data)
     errors = "surrogateescape" if encoding.startswith("utf-8") else "surrogatepass"
     decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), translate=True)
-    rest = ""
-    while data and len(rest) <= _LINE_MAX:
-        *lines, rest = (rest + decoder.decode(data)).split("\n")
+    partial_line = ""
+    while data and len(partial_line) <= _LINE_MAX:
+        *lines, partial_line = (partial_line + decoder.decode(data)).split("\n")
         yield from lines
         data = stream.read(1 << 20)
-    if rest := rest + decoder.decode(b"", final=True):
-        yield rest
+    if partial_line := partial_line + decoder.decode(b"", final=True):
+        yield partial_line

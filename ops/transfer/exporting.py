@@ -18,18 +18,18 @@ from quorate.ops.transfer.sources import Primitive, Source
 from quorate.primitives import registry
 from quorate.primitives.errors import PermissionDenied, QuorateError
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.replicated.settings import values_in
-from quorate.primitives.wire.together import shown_name, split_name
+from quorate.primitives.replicated.settings import split_values
+from quorate.primitives.wire.together import format_name, split_name
 
 _NAMESPACES_SHOWN: Final = 20
 
 
 async def write_export(source: Source, namespace: str, names: Sequence[str], prefix: str) -> None:
     """Writes the primitives with these ``names``, or else all with the ``prefix``, to standard output."""
-    place = _place(namespace)
+    namespace_text = _describe_namespace(namespace)
     for name in names:
         if await source.find(name) is None:
-            raise Failure(f"there is no primitive {shown_name(name)} in {place}", NOT_FOUND)
+            raise Failure(f"there is no primitive {format_name(name)} in {namespace_text}", NOT_FOUND)
     are_named = bool(names)
     names = names or await source.names(prefix)
     output = sys.stdout  # A progress bar redirects it to standard error.
@@ -61,29 +61,29 @@ async def write_export(source: Source, namespace: str, names: Sequence[str], pre
                     write(line)
                     entries += 1
                     if entries % 1000 == 0:
-                        progress.doing(f"{entries} entries")
+                        progress.show_status(f"{entries} entries")
             progress.advance(f"{entries} entries")
     write({"end": True, "primitives": primitives, "entries": entries})
     output.flush()
-    notice(f"exported {place} (primitives: {primitives}, entries: {entries})")
-    counts = "".join(f"; {what}: {count}" for what, count in left_out.items())
+    notice(f"exported {namespace_text} (primitives: {primitives}, entries: {entries})")
+    counts = "".join(f"; {kind}: {count}" for kind, count in left_out.items())
     notice(f"left out: revisions, history, and what sessions hold, such as locks and memberships{counts}")
     if not names:
         await _explain_emptiness(source, namespace)
 
 
-def _place(namespace: str) -> str:
+def _describe_namespace(namespace: str) -> str:
     return f"the namespace {namespace!r}" if namespace else "the default namespace"
 
 
 async def _explain_emptiness(source: Source, namespace: str) -> None:
     """Warns if the namespace does not exist, since a misspelt URL otherwise looks like a success."""
-    start = f"warning: the export is empty, because {_place(namespace)}"
+    warning_prefix = f"warning: the export is empty, because {_describe_namespace(namespace)}"
     try:
         existing = await source.namespaces()
     except (QuorateError, Failure) as error:  # The export is complete, so this must not fail it.
         notice(
-            f"{start} does not exist or has no matching primitive that you may read; "
+            f"{warning_prefix} does not exist or has no matching primitive that you may read; "
             f"cannot list the namespaces: {error}"
         )
         return
@@ -91,28 +91,32 @@ async def _explain_emptiness(source: Source, namespace: str) -> None:
         return
     # Similar names come first, so that a long list does not hide the one that was meant.
     ordered = list(dict.fromkeys(get_close_matches(namespace, existing) + existing))
-    shown = ", ".join(repr(name) if name else "the default one" for name in ordered[:_NAMESPACES_SHOWN])
+    names_text = ", ".join(repr(name) if name else "the default one" for name in ordered[:_NAMESPACES_SHOWN])
     if len(ordered) > _NAMESPACES_SHOWN:
-        shown += f" and {len(ordered) - _NAMESPACES_SHOWN} more"
-    others = f"choose one with the path of --url: {shown}" if shown else "no namespace has a primitive"
-    notice(f"{start} does not exist; {others}")
+        names_text += f" and {len(ordered) - _NAMESPACES_SHOWN} more"
+    advice = (
+        f"choose one with the path of --url: {names_text}" if names_text else "no namespace has a primitive"
+    )
+    notice(f"{warning_prefix} does not exist; {advice}")
 
 
 async def _describe(source: Source, primitive: Primitive) -> Line:
-    found, name = primitive.found, primitive.ref.name
-    type_name = registry.names().get(found.type, "")
+    catalog_entry, name = primitive.found, primitive.ref.name
+    type_name = registry.names_by_number().get(catalog_entry.type, "")
     if type_name not in READERS:
-        raise Failure(f"this release cannot export the type of {shown_name(name)}: use that of the nodes")
+        raise Failure(f"this release cannot export the type of {format_name(name)}: use that of the nodes")
     together, own_name = split_name(name)
     line: Line = {"primitive": own_name, "type": type_name}
     if together is not None:
         line["together"] = together
-    described = OPERATIONS[found.type]
-    if described.partitioned:
-        line["partitions"] = found.partitions
-    if found.config:
-        setting = found.config.decode() if described.has_class else int.from_bytes(found.config)
-        line[registry.handle(type_name).SETTING] = setting
-    if described.has_capacity and (later := await source.settings(name)):
-        line["configured"] = [int.from_bytes(value) for value in values_in(later)]
+    type_info = OPERATIONS[catalog_entry.type]
+    if type_info.partitioned:
+        line["partitions"] = catalog_entry.partitions
+    if catalog_entry.config:
+        setting = (
+            catalog_entry.config.decode() if type_info.has_class else int.from_bytes(catalog_entry.config)
+        )
+        line[registry.load_handle_class(type_name).SETTING] = setting
+    if type_info.has_capacity and (later_settings := await source.settings(name)):
+        line["configured"] = [int.from_bytes(value) for value in split_values(later_settings)]
     return line

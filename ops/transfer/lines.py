@@ -1,5 +1,5 @@
 """Encodes and decodes the fields of an export's lines. An import restores exactly the exported bytes, even
-after jq or JavaScript has rewritten the lines: see :func:`_survives` and :func:`_keeps_form`.
+after jq or JavaScript has rewritten the lines: see :func:`_is_portable_json` and :func:`_keeps_form`.
 
 This guarantee needs no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
 ``key_integer``, ``exact``, or a text in place of an integer.
@@ -30,22 +30,22 @@ _REQUIRED: Final = object()
 _NOUNS: Final[dict[type, str]] = {int: "an integer", str: "a text", bool: "true or false", list: "a list"}
 
 
-def _survives(value: Any) -> bool:
+def _is_portable_json(value: Any) -> bool:
     """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles."""
     if isinstance(value, int):
         return abs(value) <= _SAFE_INTEGER_MAX
     if isinstance(value, float):  # The tool writes floats in this range as integers with different digits.
         return math.isfinite(value) and not _SAFE_INTEGER_MAX < abs(value) < 1e21
     if isinstance(value, list):
-        return all(map(_survives, value))
+        return all(map(_is_portable_json, value))
     if isinstance(value, dict):
-        return all(map(_survives, value.values()))
+        return all(map(_is_portable_json, value.values()))
     return value is None or isinstance(value, str)
 
 
 def _keeps_form(value: Any) -> bool:
-    """Whether a tool such as jq also keeps the exact form of a value that passes ``_survives``. Such tools
-    write ``1.0`` as ``1``, and JavaScript moves all-digit keys to the front. Scripts need to read these
+    """Whether a tool such as jq also keeps the exact form of a value that passes ``_is_portable_json``. Such
+    tools write ``1.0`` as ``1``, and JavaScript moves all-digit keys to the front. Scripts need to read these
     ordinary values, so they stay in the field ``value``, and the field ``exact`` repeats their encoding."""
     if isinstance(value, dict):
         has_index = len(value) > 1 and any(key.isdigit() for key in value)
@@ -58,16 +58,16 @@ def _keeps_form(value: Any) -> bool:
 def encode_line(line: Line) -> str:
     """Encodes a line as JSON in pure ASCII, which survives any shell's redirection. Large integers become
     strings, so keys and values of arbitrary type must come from :func:`key_field` and :func:`value_field`."""
-    return _encode({name: _quoted(field) for name, field in line.items()})
+    return _encode({name: _quote_large_ints(field) for name, field in line.items()})
 
 
-def _quoted(field: Any) -> Any:
+def _quote_large_ints(field: Any) -> Any:
     if isinstance(field, list):
-        return [_quoted(item) for item in field]
-    return str(field) if isinstance(field, int) and not _survives(field) else field
+        return [_quote_large_ints(item) for item in field]
+    return str(field) if isinstance(field, int) and not _is_portable_json(field) else field
 
 
-def unquoted(field: Any) -> Any:
+def unquote_int(field: Any) -> Any:
     """Converts a string of digits to an integer. Returns any other field unchanged."""
     return int(field) if isinstance(field, str) and _DIGITS.fullmatch(field) else field
 
@@ -77,7 +77,7 @@ def key_field(encoded: bytes) -> Line:
     key = decode_key(encoded)
     if isinstance(key, bytes):
         return {"key_base64": b64encode(key).decode()}
-    return {"key": key} if _survives(key) else {"key_integer": str(key)}
+    return {"key": key} if _is_portable_json(key) else {"key_integer": str(key)}
 
 
 def value_field(encoded: bytes) -> Line:
@@ -89,7 +89,7 @@ def value_field(encoded: bytes) -> Line:
         value, is_exact = None, False
     if is_exact and isinstance(value, bytes):
         return {"value_base64": b64encode(value).decode()}
-    if not is_exact or not _survives(value):
+    if not is_exact or not _is_portable_json(value):
         return {"value_cbor": b64encode(encoded).decode()}
     return {"value": value} if _keeps_form(value) else {"value": value, "exact": b64encode(encoded).decode()}
 
@@ -122,26 +122,26 @@ class Fields:
     def __init__(self, line: Any) -> None:
         if not isinstance(line, dict):
             raise TypeError("expected a JSON object")
-        self._left: Final[Line] = line
+        self._remaining: Final[Line] = line
 
     def has(self, name: str) -> bool:
         """Whether the field is there, as text or in base64."""
-        return name in self._left or f"{name}_base64" in self._left
+        return name in self._remaining or f"{name}_base64" in self._remaining
 
     def take(self, name: str, kind: type | None = None, default: Any = _REQUIRED) -> Any:
         """Takes a field of the type ``kind``, or of any type. An integer may be a text of digits."""
-        if name not in self._left:
+        if name not in self._remaining:
             if default is _REQUIRED:
                 raise ValueError(f'the field "{name}" is missing')
             return default
-        value = self._left.pop(name)
+        value = self._remaining.pop(name)
         if kind is int:
-            value = unquoted(value)
+            value = unquote_int(value)
         if kind is not None and type(value) is not kind:
             raise ValueError(f'"{name}" is {json.dumps(value):.60}; expected {_NOUNS[kind]}')
         return value
 
-    def ttl_ms(self) -> int:
+    def take_ttl_ms(self) -> int:
         """Takes the time to live, in ms. Returns 0 if the line has none."""
         ttl_ms: int | None = self.take("ttl_ms", int, None)
         if ttl_ms is not None and not 0 < ttl_ms <= TTL_MS_MAX:
@@ -150,36 +150,38 @@ class Fields:
 
     def key(self) -> bytes:
         """Takes the key and returns it encoded: the inverse of :func:`key_field`."""
-        if "key_integer" in self._left:
+        if "key_integer" in self._remaining:
             return encode_key(self.take("key_integer", int))
-        return encode_key(self._base64("key_base64") if "key_base64" in self._left else self.take("key"))
+        return encode_key(
+            self._take_base64("key_base64") if "key_base64" in self._remaining else self.take("key")
+        )
 
     def value(self) -> bytes:
         """Takes the value and returns it encoded: the inverse of :func:`value_field`."""
-        if "value_cbor" in self._left:
-            return self._base64("value_cbor")
-        if "value_base64" in self._left:
-            return encode_value(self._base64("value_base64"))
+        if "value_cbor" in self._remaining:
+            return self._take_base64("value_cbor")
+        if "value_base64" in self._remaining:
+            return encode_value(self._take_base64("value_base64"))
         value = self.take("value")
         if not _is_json(value):
             raise ValueError('"value" has a number that is not finite; use "value_cbor" for it')
-        if "exact" in self._left and decode_value(exact := self._base64("exact")) == value:
+        if "exact" in self._remaining and decode_value(exact := self._take_base64("exact")) == value:
             # If ``exact`` does not match ``value``, a user has edited the value, and the edit wins.
             return exact
         return encode_value(value)
 
     def data(self, name: str) -> bytes:
         """Takes a field of bytes: the inverse of :func:`bytes_field`."""
-        if f"{name}_base64" in self._left:
-            return self._base64(f"{name}_base64")
+        if f"{name}_base64" in self._remaining:
+            return self._take_base64(f"{name}_base64")
         return str(self.take(name, str)).encode()
 
     def finish(self) -> None:
         """Raises ValueError if a field was not taken: ignoring a misspelt field would lose data."""
-        if self._left:
-            raise ValueError(f"the field {json.dumps(next(iter(self._left))):.60} does not belong here")
+        if self._remaining:
+            raise ValueError(f"the field {json.dumps(next(iter(self._remaining))):.60} does not belong here")
 
-    def _base64(self, name: str) -> bytes:
+    def _take_base64(self, name: str) -> bytes:
         text = self.take(name, str)
         try:
             return b64decode(text, validate=True)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from quorate.ops.transfer.lines import Fields, unquoted
+from quorate.ops.transfer.lines import Fields, unquote_int
 from quorate.ops.transfer.readers import SESSION_TYPES
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
@@ -36,7 +36,7 @@ from quorate.primitives.types.work_queue import machine as work_queue
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.limits import INT_MAX, PARTITIONS_DEFAULT
 from quorate.primitives.wire.records import U64
-from quorate.primitives.wire.together import full_name
+from quorate.primitives.wire.together import make_full_name
 
 _KV_PUT: Final = 32
 
@@ -76,30 +76,30 @@ class Plan:
     """Commands for each partition, before and after the entries."""
 
 
-def plan_of(fields: Fields) -> Plan:
+def parse_plan(fields: Fields) -> Plan:
     """Builds the plan from the line that describes a primitive."""
     together, type_name = fields.take("together", str, None), fields.take("type", str)
     if type_name not in LOADERS:
         raise ValueError(f"unknown type {type_name!r:.60}; expected one of {', '.join(sorted(LOADERS))}")
-    handle = registry.handle(type_name)
-    described = OPERATIONS[handle.TYPE]
+    handle = registry.load_handle_class(type_name)
+    type_spec = OPERATIONS[handle.TYPE]
     partitions = fields.take(
-        "partitions", int, PARTITIONS_DEFAULT if described.partitioned and not together else 0
+        "partitions", int, PARTITIONS_DEFAULT if type_spec.partitioned and not together else 0
     )
-    plan = Plan(full_name(together, fields.take("primitive", str)), type_name, handle.TYPE, partitions)
-    if described.has_class:
+    plan = Plan(make_full_name(together, fields.take("primitive", str)), type_name, handle.TYPE, partitions)
+    if type_spec.has_class:
         plan.config = fields.data(handle.SETTING)
-    if described.has_capacity:
+    if type_spec.has_capacity:
         if (number := fields.take(handle.SETTING, int, None)) is not None:
             if not 0 < number <= INT_MAX:
                 raise ValueError(f'"{handle.SETTING}" is {number}; expected 1 to {INT_MAX}')
             plan.config = U64.pack(number)
-        op = next(op for op, operation in described.commands.items() if operation.name == "CONFIGURE")
-        plan.after += [Write(op, [unquoted(value)]) for value in fields.take("configured", list, [])]
-    if ADVANCE_OP in described.commands and (
-        to := fields.take("first" if type_name == "log" else "last", int, 0)
+        op = next(op for op, operation in type_spec.commands.items() if operation.name == "CONFIGURE")
+        plan.after += [Write(op, [unquote_int(value)]) for value in fields.take("configured", list, [])]
+    if ADVANCE_OP in type_spec.commands and (
+        position := fields.take("first" if type_name == "log" else "last", int, 0)
     ):
-        plan.before.append(Write(ADVANCE_OP, [to]))
+        plan.before.append(Write(ADVANCE_OP, [position]))
     _add_state(plan, fields)
     return plan
 
@@ -130,36 +130,36 @@ def _add_state(plan: Plan, fields: Fields) -> None:
                 plan.before.append(Write(machines.Op.LOAD, args, encode_value(None)))
 
 
-def _map(plan: Plan, fields: Fields) -> Entry:
-    key, ttl_ms = fields.key(), fields.ttl_ms()
+def _load_map(plan: Plan, fields: Fields) -> Entry:
+    key, ttl_ms = fields.key(), fields.take_ttl_ms()
     members = dict.fromkeys(Fields(member).key() for member in fields.take("members", list, []))
     value = encode_value(fields.take("value", int) - len(members)) if members else fields.value()
     put = Write(maps.Op.PUT_MANY, [ttl_ms, key, len(value)], value)
     return Entry([put, *(Write(maps.Op.ADD_ONCE, [key, member, ttl_ms]) for member in members)], key)
 
 
-def _set(plan: Plan, fields: Fields) -> Entry:
+def _load_set(plan: Plan, fields: Fields) -> Entry:
     key = fields.key()
-    return Entry([Write(sets.Op.ADD_ALL, [fields.ttl_ms(), key])], key)
+    return Entry([Write(sets.Op.ADD_ALL, [fields.take_ttl_ms(), key])], key)
 
 
-def _value(plan: Plan, fields: Fields) -> Entry:
+def _load_value(plan: Plan, fields: Fields) -> Entry:
     if plan.entries:
         raise ValueError("a value has only one entry")
-    return Entry([Write(values.Op.SET, [fields.ttl_ms(), 0, 0], fields.value())])
+    return Entry([Write(values.Op.SET, [fields.take_ttl_ms(), 0, 0], fields.value())])
 
 
-def _counter_map(plan: Plan, fields: Fields) -> Entry:
+def _load_counter_map(plan: Plan, fields: Fields) -> Entry:
     key = fields.key()
     return Entry([Write(counter_map.Op.SET, [key, fields.take("value", int)])], key)
 
 
-def _multimap(plan: Plan, fields: Fields) -> Entry:
+def _load_multimap(plan: Plan, fields: Fields) -> Entry:
     key, value = fields.key(), fields.value()
     return Entry([Write(multimap.Op.PUT, [key, len(value)], value)], key)
 
 
-def _tree(plan: Plan, fields: Fields) -> Entry:
+def _load_tree(plan: Plan, fields: Fields) -> Entry:
     path, value = encode_key("\0".join([*fields.take("path", list), ""])), fields.value()
     if not tree.is_path(path):
         raise ValueError('"path" is not a list of names, such as ["config", "db"]')
@@ -168,57 +168,57 @@ def _tree(plan: Plan, fields: Fields) -> Entry:
     return Entry([create, Write(tree.Op.SET, [path, 0, 0], value)])
 
 
-def _appended(op: int, plan: Plan, fields: Fields) -> Entry:
+def _load_by_append(op: int, plan: Plan, fields: Fields) -> Entry:
     value = fields.value()
     return Entry([Write(op, [len(value)], value)])
 
 
-def _queue(plan: Plan, fields: Fields) -> Entry:
+def _load_queue(plan: Plan, fields: Fields) -> Entry:
     if plan.config == U64.pack(plan.entries):  # The queue holds more elements than its initial capacity.
         plan.before.append(Write(queue.Op.CONFIGURE, [0]))
         plan.after = plan.after or [Write(queue.Op.CONFIGURE, [plan.entries])]
-    return _appended(queue.Op.OFFER_MANY, plan, fields)
+    return _load_by_append(queue.Op.OFFER_MANY, plan, fields)
 
 
-def _log(plan: Plan, fields: Fields) -> Entry:
+def _load_log(plan: Plan, fields: Fields) -> Entry:
     if fields.has("consumer"):
         return Entry([Write(log.Op.SAVE, [fields.data("consumer"), fields.take("next", int), False])])
-    return _appended(log.Op.APPEND, plan, fields)
+    return _load_by_append(log.Op.APPEND, plan, fields)
 
 
-def _work_queue(plan: Plan, fields: Fields) -> Entry:
+def _load_work_queue(plan: Plan, fields: Fields) -> Entry:
     args = [fields.take("id", int), fields.take("priority", int, 0), fields.take("attempts", int, 0)]
     if fields.take("dead", bool, False):
         args += [None, 0, fields.data("error")]
     else:
-        args += [fields.take("delay_ms", int, 0), fields.ttl_ms(), b""]
+        args += [fields.take("delay_ms", int, 0), fields.take_ttl_ms(), b""]
     if fields.has("key"):
         args.append(fields.key())
     return Entry([Write(work_queue.Op.LOAD, args, fields.value())])
 
 
-def _lease(fields: Fields) -> tuple[int, int] | None:
-    ttl_ms = fields.ttl_ms()
+def _take_lease(fields: Fields) -> tuple[int, int] | None:
+    ttl_ms = fields.take_ttl_ms()
     return (fields.take("lease", int, 0), ttl_ms) if ttl_ms else None
 
 
-def _kv(plan: Plan, fields: Fields) -> Entry:
+def _load_kv(plan: Plan, fields: Fields) -> Entry:
     key, value = fields.key(), fields.value()
     return Entry(
-        [Write(kv.Op.TRANSACT, [0, 1, _KV_PUT, key, b"", 0, len(value)], value)], key, _lease(fields)
+        [Write(kv.Op.TRANSACT, [0, 1, _KV_PUT, key, b"", 0, len(value)], value)], key, _take_lease(fields)
     )
 
 
-def _etcd(plan: Plan, fields: Fields) -> Entry:
+def _load_etcd(plan: Plan, fields: Fields) -> Entry:
     key = fields.data("key")
     if not 0 < len(key) <= wire.KEY_BYTES_MAX:
         raise ValueError(f"a key of {len(key)} bytes; expected 1 to {wire.KEY_BYTES_MAX}")
     return Entry(
-        [Write(etcd.Op.TRANSACT, [], wire.encode_put(key, fields.data("value"), 0))], key, _lease(fields)
+        [Write(etcd.Op.TRANSACT, [], wire.encode_put(key, fields.data("value"), 0))], key, _take_lease(fields)
     )
 
 
-def grant(plan: Plan, ttl_ms: int) -> Write:
+def build_grant(plan: Plan, ttl_ms: int) -> Write:
     """Returns the command that creates a lease in a key space. The command's result ends with the lease's
     id."""
     if plan.type_name == "kv":
@@ -234,7 +234,7 @@ def with_lease(plan: Plan, put: Write, lease: int) -> Write:
     return put._replace(body=wire.encode_put(step.key, step.value, lease))
 
 
-def _machine(plan: Plan, fields: Fields) -> Entry:
+def _load_machine(plan: Plan, fields: Fields) -> Entry:
     table = fields.take("table", str)
     if not table.isidentifier():
         raise ValueError(f"{table!r:.60} is not the name of a table")
@@ -242,28 +242,28 @@ def _machine(plan: Plan, fields: Fields) -> Entry:
     return Entry([Write(machines.Op.LOAD, args, fields.value())])
 
 
-def _no_entries(plan: Plan, fields: Fields) -> Entry:
+def _reject_entry(plan: Plan, fields: Fields) -> Entry:
     raise ValueError(f"the type {plan.type_name} has no entries")
 
 
 LOADERS: Final[dict[str, Callable[[Plan, Fields], Entry]]] = {
-    "map": _map,
-    "sorted_map": _map,
-    "set": _set,
-    "sorted_set": _set,
-    "value": _value,
-    "counter_map": _counter_map,
-    "multimap": _multimap,
-    "tree": _tree,
-    "queue": _queue,
-    "list": partial(_appended, lists.Op.APPEND),
-    "log": _log,
-    "work_queue": _work_queue,
-    "kv": _kv,
-    "etcd": _etcd,
-    "machine": _machine,
+    "map": _load_map,
+    "sorted_map": _load_map,
+    "set": _load_set,
+    "sorted_set": _load_set,
+    "value": _load_value,
+    "counter_map": _load_counter_map,
+    "multimap": _load_multimap,
+    "tree": _load_tree,
+    "queue": _load_queue,
+    "list": partial(_load_by_append, lists.Op.APPEND),
+    "log": _load_log,
+    "work_queue": _load_work_queue,
+    "kv": _load_kv,
+    "etcd": _load_etcd,
+    "machine": _load_machine,
     **dict.fromkeys(
-        ("counter", "id_generator", "latch", "semaphore", "barrier", *SESSION_TYPES), _no_entries
+        ("counter", "id_generator", "latch", "semaphore", "barrier", *SESSION_TYPES), _reject_entry
     ),
 }
 """Maps a type's name to the function that converts an entry's line into commands."""

@@ -18,18 +18,23 @@ from weakref import ref
 
 import anyio
 
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.primitives.handles.callers import GIVE_UP, current_callers
-from quorate.primitives.handles.handle import ClientPort, Taking
+from quorate.primitives.handles.handle import ClientPort, InterruptProtected
 from quorate.primitives.handles.lasting import PATIENCE
-from quorate.primitives.runtime.cancelling import AsyncioCanceller, Canceller, task_in, trio_canceller
+from quorate.primitives.runtime.cancelling import (
+    AsyncioCanceller,
+    Canceller,
+    create_trio_canceller,
+    find_task_in,
+)
 from quorate.primitives.runtime.checks import (
     check_anyio,
     check_frames,
     check_generators,
     check_swallowing,
     check_trio,
-    works,
+    passes_check,
 )
 from quorate.primitives.runtime.frames import current_task, is_at_yield, origin_of_block, running_trio
 
@@ -44,7 +49,7 @@ _tasks: Final[set[object]] = set()
 """Strong references to the background tasks on asyncio, which itself keeps only weak ones."""
 
 
-class Background(Taking):
+class BackgroundTask(InterruptProtected):
     """Runs a function in a task that belongs to no other task. The function must not raise."""
 
     __slots__ = ("_ended", "_function", "_is_cancelled", "_scope")
@@ -97,7 +102,7 @@ class Background(Taking):
         await self.wait()
 
 
-class KeptTask:
+class TaskKeeper:
     """Holds a reference to the current asyncio task until it ends or leaves its block. Otherwise the garbage
     collector could exit the block inside an arbitrary task, where it could not wait for the release."""
 
@@ -136,7 +141,7 @@ def block_scope(port: ClientPort | None = None, held: object = None) -> BlockSco
 
     Under asyncio the result is never an anyio scope, which would also cancel each wait of the block's
     cleanup. Raises UnsupportedRuntime if nothing could cancel the block."""
-    origin = origin_of_block(reads_bytecode=works(check_frames))
+    origin = origin_of_block(reads_bytecode=passes_check(check_frames))
     if origin.stays_in_task:
         return statement_scope(port, held)
     is_trio, tasks = running_trio() is not None, current_callers()
@@ -144,8 +149,10 @@ def block_scope(port: ClientPort | None = None, held: object = None) -> BlockSco
     if origin.generator is not None:
         check_generators()
         tasks = tasks[-1:]
-    cancellers = [(task, trio_canceller(task) if is_trio else _asyncio_canceller(task)) for task in tasks]
-    return _LooseScope(cancellers, origin.generator, port, held)
+    cancellers = [
+        (task, create_trio_canceller(task) if is_trio else _asyncio_canceller(task)) for task in tasks
+    ]
+    return _AnyTaskScope(cancellers, origin.generator, port, held)
 
 
 def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
@@ -157,12 +164,14 @@ def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
 
 
 def _asyncio_canceller(task: object) -> Canceller:
-    return AsyncioCanceller(task, sees_shields=works(check_anyio), sees_swallowing=works(check_swallowing))
+    return AsyncioCanceller(
+        task, sees_shields=passes_check(check_anyio), sees_swallowing=passes_check(check_swallowing)
+    )
 
 
 class _AsyncioScope:
     """The cancel scope of an ``async with`` statement under asyncio. Few blocks are ever cancelled, so the
-    :class:`_LooseScope` that delivers the cancellation is built lazily, in :meth:`cancel`."""
+    :class:`_AnyTaskScope` that delivers the cancellation is built lazily, in :meth:`cancel`."""
 
     __slots__ = ("_canceller", "_held", "_loose", "_port", "_task")
 
@@ -170,9 +179,9 @@ class _AsyncioScope:
         self._port: Final = port
         self._held = held
         self._task: object = None
-        """The task inside the block, or None while the block is not open. Like :class:`KeptTask`, this
+        """The task inside the block, or None while the block is not open. Like :class:`TaskKeeper`, this
         reference protects the task from the garbage collector."""
-        self._loose: _LooseScope | None = None
+        self._loose: _AnyTaskScope | None = None
 
     def __enter__(self) -> None:
         self._task = sys.modules["asyncio"].current_task()
@@ -180,7 +189,7 @@ class _AsyncioScope:
 
     def cancel(self) -> None:
         if self._task is not None and self._loose is None:
-            self._loose = _LooseScope([(self._task, self._canceller)], None, self._port, self._held)
+            self._loose = _AnyTaskScope([(self._task, self._canceller)], None, self._port, self._held)
             self._loose.__enter__()
             self._loose.cancel()
 
@@ -191,7 +200,7 @@ class _AsyncioScope:
         return self._loose is not None and self._loose.__exit__(kind, error, trace)
 
 
-class _LooseScope:
+class _AnyTaskScope:
     """A scope that any task may leave, in any order. It touches no task until it is cancelled.
 
     On cancellation, it cancels the task that entered it. For a block in a generator, it cancels the task that
@@ -199,11 +208,11 @@ class _LooseScope:
 
     __slots__ = (
         "_canceller",
-        "_delivering",
+        "_delivery_task",
         "_generator",
         "_held",
-        "_is_following",
         "_is_open",
+        "_is_retry_scheduled",
         "_kept",
         "_outer",
         "_port",
@@ -226,33 +235,33 @@ class _LooseScope:
         self._outer: Final = [(ref(task), canceller) for task, canceller in cancellers[1:]]
         """The tasks that wait for the entering task in ``asyncio.wait_for``. If that task ends first, the
         next of them takes over the block."""
-        self._delivering: Background | None = None
+        self._delivery_task: BackgroundTask | None = None
         self._is_open = False
-        self._is_following = False
+        self._is_retry_scheduled = False
         """Whether another cancellation attempt is scheduled for after the task's next step."""
 
     def __enter__(self) -> None:
         self._is_open = True
-        self._kept = KeptTask()
+        self._kept = TaskKeeper()
 
     def cancel(self) -> None:
-        if self._is_open and self._delivering is None:
-            self._delivering = Background(self._deliver)
-            self._delivering.start()
+        if self._is_open and self._delivery_task is None:
+            self._delivery_task = BackgroundTask(self._deliver)
+            self._delivery_task.start()
             if self._generator is None:
                 self._cancel_once()
 
     async def _deliver(self) -> None:
-        pauses, port = Pauses(_PAUSE_FIRST_S, _PAUSE_MAX_S), self._port
-        due = anyio.current_time()
+        pauses, port = RetryDelays(_PAUSE_FIRST_S, _PAUSE_MAX_S), self._port
+        cancelled_at = anyio.current_time()
         # Retry, because cancelling has no effect on a sleep that has already finished.
         while self._is_open and self._cancel_once():
             if not self._canceller.is_spent:
-                due = anyio.current_time()
-            elif port is not None and anyio.current_time() >= due + port._session_seconds():
+                cancelled_at = anyio.current_time()
+            elif port is not None and anyio.current_time() >= cancelled_at + port._session_seconds():
                 port._warn(f"the block of {self._held!r} goes on after its cancellation: cancelling it again")
-                self._canceller.repeat()
-                due = anyio.current_time()
+                self._canceller.rearm()
+                cancelled_at = anyio.current_time()
             await anyio.sleep(pauses.next_s())
         if self._is_open and port is not None:
             port._warn(
@@ -272,7 +281,7 @@ class _LooseScope:
                 self._task, self._canceller = self._outer.pop(0)
                 task = self._task()
             return True
-        task = None if is_at_yield(self._generator) else task_in(self._generator, task)
+        task = None if is_at_yield(self._generator) else find_task_in(self._generator, task)
         if task is None:
             self._canceller.withdraw()
         else:
@@ -281,13 +290,13 @@ class _LooseScope:
 
     def _cancel_task(self, task: object) -> bool:
         is_alive = self._canceller.cancel(task)
-        if is_alive and not self._canceller.is_spent and not self._is_following:
-            self._is_following = True
+        if is_alive and not self._canceller.is_spent and not self._is_retry_scheduled:
+            self._is_retry_scheduled = True
             self._canceller.after_step(task, self._try_again)
         return is_alive
 
     def _try_again(self, *_: object) -> None:
-        self._is_following = False
+        self._is_retry_scheduled = False
         if self._is_open:
             self._cancel_once()
 
@@ -296,37 +305,37 @@ class _LooseScope:
     ) -> bool:
         self._is_open, self._held = False, None
         self._kept.drop()
-        if self._delivering is None:
+        if self._delivery_task is None:
             return False
-        self._delivering.cancel()
+        self._delivery_task.cancel()
         if not self._canceller.withdraw() or error is None:
             return False
         cancelled = anyio.get_cancelled_exc_class()
         if not isinstance(error, BaseExceptionGroup):
             return isinstance(error, cancelled)
-        own, rest = error.split(cancelled)
-        if own is not None and rest is not None:
+        cancellations, rest = error.split(cancelled)
+        if cancellations is not None and rest is not None:
             raise rest from None
         return rest is None
 
 
-def shelter(seconds: float) -> anyio.CancelScope:
+def shielded_timeout(seconds: float) -> anyio.CancelScope:
     """Returns a shielded cancel scope with a timeout. Uses trio's scope directly if it can, because anyio's
     wrapper is slower."""
     scope: anyio.CancelScope = (running_trio() or anyio).move_on_after(seconds, shield=True)
     return scope
 
 
-def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
+def wrap_for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
     """Wraps ``manager`` so that any task may exit it. The manager opens a nursery under trio and must
     suppress no error. Call this from the ``__aenter__`` of the block."""
     if running_trio() is None:
         return manager
-    origin = origin_of_block(reads_bytecode=works(check_frames))
+    origin = origin_of_block(reads_bytecode=passes_check(check_frames))
     if origin.stays_in_task:
         return manager
-    can_cancel = works(check_trio) and (origin.generator is None or works(check_generators))
-    return _Hosted(manager, block_scope() if can_cancel else _NoScope())
+    can_cancel = passes_check(check_trio) and (origin.generator is None or passes_check(check_generators))
+    return _HostedManager(manager, block_scope() if can_cancel else _NoScope())
 
 
 class _NoScope:
@@ -343,18 +352,18 @@ class _NoScope:
         """Does nothing."""
 
 
-class _Hosted(Taking, Generic[T]):
+class _HostedManager(InterruptProtected, Generic[T]):
     """Runs a context manager in a background task, which stays inside it for as long as the program's block
     lasts."""
 
     def __init__(self, manager: AbstractAsyncContextManager[T], scope: BlockScope) -> None:
         self._manager: Final = manager
         self._scope: Final = scope
-        self._host: Final = Background(self._run)
+        self._host: Final = BackgroundTask(self._run)
         self._entered: Final = anyio.Event()
         self._leaving: Final = anyio.Event()
         self._values: Final[list[T]] = []
-        self._raised: Exception | None = None
+        self._block_error: Exception | None = None
         """The error of the program's block."""
         self._failure: Exception | None = None
         """The error of the manager."""
@@ -365,10 +374,10 @@ class _Hosted(Taking, Generic[T]):
                 self._values.append(value)
                 self._entered.set()
                 await self._leaving.wait()
-                if self._raised is not None:
-                    raise self._raised
+                if self._block_error is not None:
+                    raise self._block_error
         except Exception as error:
-            if error is not self._raised:
+            if error is not self._block_error:
                 self._failure = error
                 self._scope.cancel()
         finally:
@@ -391,7 +400,7 @@ class _Hosted(Taking, Generic[T]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._raised = error if isinstance(error, Exception) else None
+        self._block_error = error if isinstance(error, Exception) else None
         self._leaving.set()
         try:
             self._scope.__exit__(kind, error, trace)

@@ -15,16 +15,16 @@ from types import FrameType
 from typing import Any, Final, Generic, TypeVar
 from weakref import ref
 
-from quorate.primitives.runtime.checks import check_frames, check_stacks, check_wait_for, works
+from quorate.primitives.runtime.checks import check_frames, check_stacks, check_wait_for, passes_check
 from quorate.primitives.runtime.frames import (
-    anchor_of,
-    frames_of,
-    in_wait_for,
+    find_anchor,
+    find_plain_anchor,
+    find_wait_for_caller,
     is_entering,
+    iter_callers,
+    looks_like_with_statement,
     owner_of,
-    plain_anchor_of,
     running_trio,
-    seems_statement,
 )
 
 T = TypeVar("T")
@@ -32,7 +32,7 @@ T = TypeVar("T")
 _NOT_ENTERED: Final = "a block that was not entered cannot be left"
 
 
-def _run_of_trio() -> object:
+def _current_trio_token() -> object:
     trio = running_trio()
     return None if trio is None else trio.lowlevel.current_trio_token()
 
@@ -49,12 +49,12 @@ class LoopVar(Generic[T]):
 
     def get(self) -> T | None:
         """Returns the value if the current trio run set it, otherwise None."""
-        found = self._variable.get()
-        return found[1] if found is not None and found[0] is _run_of_trio() else None
+        stored = self._variable.get()
+        return stored[1] if stored is not None and stored[0] is _current_trio_token() else None
 
     def set(self, value: T | None) -> Token[Any]:
         """Sets the value for the running task, and for those that it starts."""
-        return self._variable.set(None if value is None else (_run_of_trio(), value))
+        return self._variable.set(None if value is None else (_current_trio_token(), value))
 
     def reset(self, token: Token[Any]) -> None:
         """Undoes the :meth:`set` that returned ``token``."""
@@ -71,7 +71,7 @@ WAITERS: Final[LoopVar[set[Any]]] = LoopVar("quorate waiters")
 calls."""
 
 
-def would_wait() -> None:
+def give_up_if_nonblocking() -> None:
     """Aborts the current call if its caller does not want to wait. Call this before a wait that only another
     client can end."""
     give_up = GIVE_UP.get()
@@ -90,18 +90,22 @@ def current_callers() -> list[object]:
     if trio is not None:
         return [trio.lowlevel.current_task()]
     tasks = [sys.modules["asyncio"].current_task()]
-    if sys.version_info < (3, 12) and works(check_wait_for):
-        while (waiting := in_wait_for(tasks[-1])) is not None and waiting not in tasks:
+    if sys.version_info < (3, 12) and passes_check(check_wait_for):
+        while (waiting := find_wait_for_caller(tasks[-1])) is not None and waiting not in tasks:
             tasks.append(waiting)
     return tasks
 
 
-def _is_refined() -> bool:
-    return works(check_frames) and works(check_stacks)
+def _can_inspect_frames() -> bool:
+    return passes_check(check_frames) and passes_check(check_stacks)
 
 
-def _anchor(frame: FrameType) -> object:
-    return anchor_of(frame) if _is_refined() else plain_anchor_of(frame, reads_stacks=works(check_stacks))
+def _find_anchor(frame: FrameType) -> object:
+    return (
+        find_anchor(frame)
+        if _can_inspect_frames()
+        else find_plain_anchor(frame, reads_stacks=passes_check(check_stacks))
+    )
 
 
 class Entry(Generic[T]):
@@ -112,8 +116,10 @@ class Entry(Generic[T]):
     def __init__(self, frame: FrameType, caller: object) -> None:
         """``frame`` is the frame that calls ``__enter__`` or ``__aenter__``, and ``caller`` is its task or
         thread."""
-        self.is_statement: Final = is_entering(frame) if _is_refined() else seems_statement(frame)
-        self.anchor: Final = frame if self.is_statement else _anchor(frame)
+        self.is_statement: Final = (
+            is_entering(frame) if _can_inspect_frames() else looks_like_with_statement(frame)
+        )
+        self.anchor: Final = frame if self.is_statement else _find_anchor(frame)
         self.owner: Final = frame if self.is_statement else owner_of(frame)
         self.caller: Final = ref(caller)
         self.held: T
@@ -175,51 +181,53 @@ class OpenBlocks(Generic[T]):
     def _find(self, frame: FrameType, caller: object) -> Entry[T]:
         """Finds the block that ``frame`` exits: the newest one with the same anchor, the same wrapping
         object, or the same caller."""
-        anchor = _anchor(frame)
+        anchor = _find_anchor(frame)
         anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
         if anchored and anchor is frame:
             return anchored[-1]
         owner = owner_of(frame)
-        if both := [entry for entry in anchored if entry.owner is owner]:
-            return both[-1]
+        if same_owner := [entry for entry in anchored if entry.owner is owner]:
+            return same_owner[-1]
         entries = list(self._open)
         owned = [entry for entry in entries if entry.owner is owner and not entry.is_statement]
-        if not _is_refined():
+        if not _can_inspect_frames():
             if owned:
-                return self._any_of(owned) if owner is None else _only(owned)
+                return self._pick_any(owned) if owner is None else _require_one(owned)
             if anchored:
                 return anchored[-1]
-            if (entry := _only(entries)).is_statement and entry.caller() is not caller:
+            if (entry := _require_one(entries)).is_statement and entry.caller() is not caller:
                 raise RuntimeError(_NOT_ENTERED)
             return entry
         if anchored and all(entry.anchor is not None for entry in owned):
             return anchored[-1]
-        if owner is None and (over := self._first_over(owned)) is not None:
-            return over  # A pool's thread does not show which job is exiting.
+        if owner is None and (ended_entry := self._find_first_ended(owned)) is not None:
+            return ended_entry  # A pool's thread does not show which job is exiting.
         if owned and owner is not None:
             entries = owned
         # A statement, generator or exit stack that is not on this call's stack will exit its own block later.
-        running = {id(None), *map(id, frames_of(frame))}
-        near = [entry for entry in entries if id(entry.anchor) in running]
-        called = [entry for entry in entries if not entry.is_statement]
-        for candidates in near, called:
-            if own := [entry for entry in candidates if entry.caller() is caller]:
-                return own[-1]
-        return self._any_of(near or called or [entry for entry in entries if entry.caller() is caller][-1:])
+        running_frame_ids = {id(None), *map(id, iter_callers(frame))}
+        on_stack = [entry for entry in entries if id(entry.anchor) in running_frame_ids]
+        explicit_entries = [entry for entry in entries if not entry.is_statement]
+        for candidates in on_stack, explicit_entries:
+            if same_caller := [entry for entry in candidates if entry.caller() is caller]:
+                return same_caller[-1]
+        return self._pick_any(
+            on_stack or explicit_entries or [entry for entry in entries if entry.caller() is caller][-1:]
+        )
 
-    def _first_over(self, entries: list[Entry[T]]) -> Entry[T] | None:
+    def _find_first_ended(self, entries: list[Entry[T]]) -> Entry[T] | None:
         is_over = self._is_over
         return None if is_over is None else next((entry for entry in entries if is_over(entry.held)), None)
 
-    def _any_of(self, entries: list[Entry[T]]) -> Entry[T]:
+    def _pick_any(self, entries: list[Entry[T]]) -> Entry[T]:
         """Picks one of the blocks that match an exit equally well. Raises RuntimeError if the choice could
         harm another block."""
         if not entries or self._is_over is None:
-            return _only(entries)
-        return self._first_over(entries) or entries[0]
+            return _require_one(entries)
+        return self._find_first_ended(entries) or entries[0]
 
 
-def _only(entries: list[Entry[T]]) -> Entry[T]:
+def _require_one(entries: list[Entry[T]]) -> Entry[T]:
     """Returns the single block that matches an exit. Raises RuntimeError if there are none or several."""
     if not entries:
         raise RuntimeError(_NOT_ENTERED)

@@ -7,52 +7,57 @@ from copy import Error, deepcopy
 from inspect import isroutine
 from typing import Any, Final
 
-from quorate.primitives.handles.handle import ReadLevel, Taking
+from quorate.primitives.handles.handle import InterruptProtected, ReadLevel
 from quorate.primitives.handles.steps import Step
 from quorate.primitives.wire.position import Position
 
 _PLAIN: Final = frozenset((str, bytes, int, float, bool, type(None)))
-_KEPT: Final = (Iterator, Position, ReadLevel, Taking)
+_NEVER_COPIED: Final = (Iterator, Position, ReadLevel, InterruptProtected)
 
 
-def as_it_is_now(given: Any) -> Any:
+def copy_argument(argument: Any) -> Any:
     """Returns a deep copy that later changes of the argument do not affect. Objects that are not data are
     returned uncopied, for the call to use or reject."""
     try:
-        return _copied(given)
+        return _copy_value(argument)
     except RecursionError:  # The value is nested too deeply to be stored anyway.
-        return given
+        return argument
 
 
-def _copied(given: Any) -> Any:
-    kind = type(given)
+def _copy_value(original: Any) -> Any:
+    kind = type(original)
     if kind in _PLAIN or kind is object:  # A bare object is a sentinel and must keep its identity.
-        return given
+        return original
     if kind is dict:  # deepcopy is slow for the usual values.
-        return {key: _copied(value) for key, value in given.items()}
+        return {key: _copy_value(value) for key, value in original.items()}
     if kind is list or kind is tuple:
-        return kind([_copied(one) for one in given])
+        return kind([_copy_value(one) for one in original])
     if kind is memoryview:
-        return memoryview(given.tobytes())
+        return memoryview(original.tobytes())
     if kind is Step:
-        return Step(given.owner, given.method, _copied(given.arguments), _copied(dict(given.options)))
-    if isroutine(given) or isinstance(given, _KEPT):
-        return given
+        return Step(
+            original.owner,
+            original.method,
+            _copy_value(original.arguments),
+            _copy_value(dict(original.options)),
+        )
+    if isroutine(original) or isinstance(original, _NEVER_COPIED):
+        return original
     try:
-        return deepcopy(given)
+        return deepcopy(original)
     except (Error, TypeError):
-        return _copied_by_parts(given)
+        return _copy_by_parts(original)
 
 
-def _copied_by_parts(given: Any) -> Any:
+def _copy_by_parts(original: Any) -> Any:
     """Copies an object that ``deepcopy`` rejects, such as a dict view, or a record that has a lock or a
     connection besides its fields."""
-    from quorate.primitives.wire.typed_codec import with_fields  # Imported late because it loads msgspec.
+    from quorate.primitives.wire.typed_codec import map_fields  # Imported late because it loads msgspec.
 
-    if (record := with_fields(given, _copied)) is not None:
+    if (record := map_fields(original, _copy_value)) is not None:
         return record
-    if isinstance(given, Mapping):
-        return {key: _copied(value) for key, value in given.items()}
-    if isinstance(given, Collection):
-        return [_copied(one) for one in given]
-    return given
+    if isinstance(original, Mapping):
+        return {key: _copy_value(value) for key, value in original.items()}
+    if isinstance(original, Collection):
+        return [_copy_value(one) for one in original]
+    return original

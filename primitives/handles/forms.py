@@ -18,7 +18,7 @@ from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.records import Answer
 
 
-class Sought:
+class SoughtValue:
     """A value that a call looks for."""
 
     __slots__ = ("_codec", "_matches", "_value", "encoded")
@@ -34,12 +34,12 @@ class Sought:
     @property
     def has_forms(self) -> bool:
         """Whether the value may be stored as other bytes than ``encoded``."""
-        return self._codec.has_forms(self._value)
+        return self._codec.has_other_encodings(self._value)
 
     def matches(self, stored: bytes) -> bool:
         """Whether ``stored`` is one of the encodings of this value."""
         if self._matches is None:
-            self._matches = self._codec.matcher(self.encoded)
+            self._matches = self._codec.make_matcher(self.encoded)
         return self._matches(stored)
 
     async def command(
@@ -53,7 +53,7 @@ class Sought:
         encoding. Returns whether the command took effect. ``request`` builds the command for an encoding, and
         ``find`` reads the stored encoding."""
 
-        async def corrected(written: bytes | None) -> Request | None:
+        async def correct_request(written: bytes | None) -> Request | None:
             if written is not None:
                 return request(written) if self.matches(written) else None
             stored = await find() if self.has_forms else None
@@ -61,10 +61,10 @@ class Sought:
 
         step = port.gathering.step
         if step is not None:  # In a transaction, the whole transaction is retried instead.
-            step.correct_with(corrected)
-        asked: Request | None = request(self.encoded)
-        while asked is not None:
-            if (await send(*asked)).code == Code.OK:
+            step.correct_with(correct_request)
+        next_request: Request | None = request(self.encoded)
+        while next_request is not None:
+            if (await send(*next_request)).code == Code.OK:
                 return True
-            asked = await corrected(None) if step is None else None
+            next_request = await correct_request(None) if step is None else None
         return False

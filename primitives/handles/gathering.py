@@ -43,7 +43,7 @@ class GatheredStep(Protocol):
         """Runs ``call`` as a separate step for each partition that holds some of ``keys``, or for every
         partition if ``keys`` is None. ``call`` gets the partition and the indexes of its keys."""
 
-    def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def call_outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Makes a call that is no part of the transaction."""
 
     def correct_with(self, correction: Callable[[bytes | None], Awaitable[Request | None]]) -> None:
@@ -60,12 +60,13 @@ class GatheredStep(Protocol):
 
     def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
         """Returns the values that ``keys`` had in the transaction, by index, for the keys that have changed
-        since; see ``many.former_values``. Returns None if the transaction itself has read all keys."""
+        since; see ``many.fetch_previous_values``. Returns None if the transaction itself has read all
+        keys."""
 
-    def refusal(self, reason: str) -> Exception:
+    def refusal_error(self, reason: str) -> Exception:
         """Returns the error to raise for a method that cannot be a step."""
 
-    def unmet(self) -> Exception:
+    def condition_error(self) -> Exception:
         """Returns the error to raise for a step whose condition is known not to hold."""
 
 
@@ -88,22 +89,22 @@ class GatheringPort(Protocol):
         """Says whether the port's requests go to a transaction's step or to the cluster."""
 
 
-def not_in_transactions(port: GatheringPort, reason: str) -> None:
+def refuse_in_transaction(port: GatheringPort, reason: str) -> None:
     """Raises ValueError with this reason if the calling method is a step of a transaction."""
     step = port.gathering.step
     if step is not None:
-        raise step.refusal(reason)
+        raise step.refusal_error(reason)
 
 
-def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
+def check_fits_in_step(port: GatheringPort, fitting: int, total: int) -> None:
     """Raises TooLarge if the calling method is a step of a transaction, and one command has room for only
     ``fitting`` of its items."""
     if fitting < total and port.gathering.step is not None:
         raise TooLarge(f"one step of a transaction has room for {fitting} of these {total} items: split it")
 
 
-def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+def call_outside_transaction(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
     """Runs ``call``, which either reads to prepare a conditional command, or waits for the rest of a
     command's work. In a transaction, the call runs before all steps or after them."""
     step = port.gathering.step
-    return call() if step is None else step.outside(call)
+    return call() if step is None else step.call_outside(call)

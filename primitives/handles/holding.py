@@ -26,9 +26,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Sel
 import anyio
 
 from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
-from quorate.primitives.handles.blocks import BlockScope, block_scope, shelter, statement_scope
+from quorate.primitives.handles.blocks import BlockScope, block_scope, shielded_timeout, statement_scope
 from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
-from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
+from quorate.primitives.handles.handle import Cancellable, ClientPort, InterruptProtected, Lease, LeaseState
 from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.marks import WAIT, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
@@ -64,10 +64,10 @@ class BoundEntries(dict[bytes, tuple[Lease, int]]):
     def drop(self, key: bytes, revision: int) -> None:
         """Releases the lease of an entry that was removed or set again, unless it was bound after
         ``revision``."""
-        kept = self.get(key)
-        if kept is not None and kept[1] <= revision:
+        binding = self.get(key)
+        if binding is not None and binding[1] <= revision:
             del self[key]
-            kept[0].release()
+            binding[0].release()
 
 
 class Interrupted(Exception):
@@ -111,7 +111,7 @@ class _BlockGuard:
         return self._guard.lost
 
 
-class Held(Taking):
+class Held(InterruptProtected):
     """A lock or leadership, held until it is released or its lease is lost.
 
     ``async with held:`` runs a block and then releases. If the lease is lost, or the primitive deleted, the
@@ -279,7 +279,7 @@ class Held(Taking):
             self._guard.start()
 
     @property
-    def _called(self) -> str:
+    def _display_name(self) -> str:
         """The primitive's name, as messages show it."""
         return split_name(self._ref.name)[1]
 
@@ -298,17 +298,17 @@ class Held(Taking):
     async def _release_after_success(self) -> None:
         """Releases the grant after its block succeeded, shielded from cancellation for ``RELEASE_SECONDS``.
         The wait ends if the lease is lost, since the cluster then releases the grant anyway."""
-        with shelter(RELEASE_SECONDS) as sheltered, Patience(True):
+        with shielded_timeout(RELEASE_SECONDS) as shield, Patience(True):
             await self.release()
-        if sheltered.cancelled_caught:
+        if shield.cancelled_caught:
             # The first release continues in the background. This second command is applied after it, so its
             # answer shows that the release is done.
             with anyio.CancelScope() as scope, self._lease.guard(scope), Patience(True):
                 await self._send_release()
             if scope.cancelled_caught and not self._lease.is_deleted:
-                self._unconfirmed()
+                self._on_unconfirmed_release()
 
-    def _unconfirmed(self) -> None:
+    def _on_unconfirmed_release(self) -> None:
         """Called if the lease was lost after the block ended, but before the cluster confirmed the
         release."""
 
@@ -323,7 +323,7 @@ class Held(Taking):
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases the grant while the block's ``error`` propagates. Errors of the release are suppressed, so
         that they do not replace ``error``."""
-        with suppress(QuorateError), shelter(RELEASE_SECONDS), Patience(True):
+        with suppress(QuorateError), shielded_timeout(RELEASE_SECONDS), Patience(True):
             await self.release()
 
     @property
@@ -331,10 +331,10 @@ class Held(Taking):
         """Whether another client has ended the grant, possibly sooner than ``remaining()`` promised."""
         return self._lease.is_deleted or self._reason is not None
 
-    def _deleted(self) -> QuorateError:
+    def _deletion_error(self) -> QuorateError:
         """Returns the error to raise from a block whose primitive was deleted."""
         why = "the primitive was deleted, or the user has lost the right to it"
-        return SessionLost(f"{self.WHAT} {self._called!r} is lost: {why}")
+        return SessionLost(f"{self.WHAT} {self._display_name!r} is lost: {why}")
 
     def _cancel_block(self, reason: Exception) -> None:
         """Cancels the block, which then raises ``reason``. Does nothing outside of the block, or if the
@@ -376,8 +376,10 @@ class Held(Taking):
                     raise self._reason
                 if error is None and guard.lost:
                     if self._lease.is_deleted:
-                        raise self._deleted()
-                    raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
+                        raise self._deletion_error()
+                    raise SessionLost(
+                        f"the lease under which {self.WHAT} {self._display_name!r} was held is lost"
+                    )
             except BaseException as raised:
                 await self._release_after_error(raised)
                 raise
@@ -406,7 +408,7 @@ class Held(Taking):
             self._release_lease()
 
     def __repr__(self) -> str:
-        return f"<grant {self.token} of {self._called!r}, {self.state}>"
+        return f"<grant {self.token} of {self._display_name!r}, {self.state}>"
 
 
 class Fence(Held):
@@ -447,7 +449,7 @@ class Holder(NamedTuple):
 H = TypeVar("H", bound=Held)
 
 
-def missing_from_lock(lock: object, name: str) -> AttributeError:
+def missing_attribute_error(lock: object, name: str) -> AttributeError:
     """Returns the AttributeError for an attribute that a lock lacks. It adds a hint for ``release``, which
     locks have in most other libraries."""
     text = f"{type(lock).__name__!r} object has no attribute {name!r}"
@@ -456,7 +458,7 @@ def missing_from_lock(lock: object, name: str) -> AttributeError:
     return AttributeError(text, name=name, obj=lock)
 
 
-class Acquirer(Taking, Generic[H]):
+class Acquirer(InterruptProtected, Generic[H]):
     """Acquires locks, by calls or by ``async with lock as grant``."""
 
     _ALLOWS_TASKLESS = False
@@ -465,7 +467,7 @@ class Acquirer(Taking, Generic[H]):
 
     _blocks: OpenBlocks[H]
 
-    async def _ask(self, *, wait: bool) -> H | None:
+    async def _request_grant(self, *, wait: bool) -> H | None:
         """Asks for the lock. Returns None if ``wait`` is False and another client holds it or waits for
         it."""
         raise NotImplementedError
@@ -477,7 +479,7 @@ class Acquirer(Taking, Generic[H]):
         Raises SessionLost if the lease is lost while waiting, and Overloaded if too many clients wait. A
         cancelled call leaves neither a waiter nor a grant behind, which may take up to a second.
         """
-        grant = await self._ask(wait=True)
+        grant = await self._request_grant(wait=True)
         if grant is None:
             raise InvariantViolation("a deferred request for a lock was answered without a grant")
         return grant
@@ -486,7 +488,7 @@ class Acquirer(Taking, Generic[H]):
     async def try_acquire(self) -> H | None:
         """Returns the grant if the lock is free, or None if another client holds it or waits for it. A
         cancelled call leaves no grant behind."""
-        return await self._ask(wait=False)
+        return await self._request_grant(wait=False)
 
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
@@ -512,7 +514,7 @@ class Acquirer(Taking, Generic[H]):
     if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.
 
         def __getattr__(self, name: str) -> Any:
-            raise missing_from_lock(self, name)
+            raise missing_attribute_error(self, name)
 
         def __enter__(self) -> Any:
             raise TypeError(f"a plain `with` cannot wait: write `async with` for {self!r}")

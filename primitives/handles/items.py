@@ -9,13 +9,13 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import anyio
 
-from quorate.primitives.handles.handle import Taking
-from quorate.primitives.handles.lasting import outlast
+from quorate.primitives.handles.handle import InterruptProtected
+from quorate.primitives.handles.lasting import retry_transient
 
 T = TypeVar("T")
 
 
-class Turns:
+class TurnLock:
     """A lock for the tasks that share an iterator: one of them at a time reads the next page. It needs an
     event loop only while tasks wait for it."""
 
@@ -44,32 +44,32 @@ class Turns:
             self._ended = None
 
 
-class Paged(AsyncIterator[T]):
+class PagedIterator(AsyncIterator[T]):
     """Iterates over rows that a subclass reads page by page. It needs no closing. Each page waits for the
     cluster and may raise ``QuorateError``. Tasks may share it: each item goes to only one task."""
 
-    __slots__ = ("_rows", "_turning")
+    __slots__ = ("_page_lock", "_rows")
 
     def __init__(self) -> None:
         self._rows: Final[deque[Any]] = deque()
-        self._turning: Final = Turns()
+        self._page_lock: Final = TurnLock()
 
     async def __anext__(self) -> T:
         while not self._rows:
-            async with self._turning:
+            async with self._page_lock:
                 if not self._rows:  # Another task may have read the page meanwhile.
-                    await self._turn()
-        return self._item(self._rows.popleft())
+                    await self._fetch_page()
+        return self._row_to_item(self._rows.popleft())
 
-    async def _turn(self) -> None:
+    async def _fetch_page(self) -> None:
         """Adds the next page, which may be empty, to ``_rows``. Raises StopAsyncIteration after the last."""
         raise NotImplementedError
 
-    def _item(self, row: Any) -> T:
+    def _row_to_item(self, row: Any) -> T:
         return row  # type: ignore[no-any-return]  # Unless a subclass decodes them, the rows are the items.
 
 
-class Items(Taking, Generic[T]):
+class Items(InterruptProtected, Generic[T]):
     """Items for an ``async for`` loop, until :meth:`close` is called. Several tasks may share it."""
 
     __slots__ = ("_is_closed", "_waiting")
@@ -96,7 +96,7 @@ class Items(Taking, Generic[T]):
             with anyio.CancelScope() as scope:
                 self._waiting.add(scope)
                 try:
-                    return await outlast(self._next)
+                    return await retry_transient(self._next)
                 finally:
                     self._waiting.discard(scope)
         raise StopAsyncIteration

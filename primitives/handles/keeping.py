@@ -20,60 +20,60 @@ from quorate.primitives.errors import (
     SessionLost,
     WatchOverflow,
 )
-from quorate.primitives.handles.blocks import Background, BlockScope, block_scope
-from quorate.primitives.handles.lasting import PATIENCE, PAUSE_SECONDS, is_passing
+from quorate.primitives.handles.blocks import BackgroundTask, BlockScope, block_scope
+from quorate.primitives.handles.lasting import PATIENCE, PAUSE_SECONDS, is_transient
 
 _INTERRUPTIONS: Final = (Compacted, Deleted, OutcomeUnknown, SessionLost, WatchOverflow)
 
 
-class Kept(Protocol):
-    """The value of a :class:`Keeping` block."""
+class MaintainedValue(Protocol):
+    """The value of a :class:`MaintainedBlock` block."""
 
-    async def _keep(self, ready: anyio.Event) -> None:
+    async def _keep_lease(self, ready: anyio.Event) -> None:
         """Makes one attempt to maintain the value, and runs until it raises. Sets ``ready`` once the block
         may begin."""
 
-    def _end(self, error: Exception | None) -> None:
+    def _find_end_entry(self, error: Exception | None) -> None:
         """Called when no further attempt follows, because of ``error`` or because the block has ended."""
 
 
-K = TypeVar("K", bound=Kept)
+K = TypeVar("K", bound=MaintainedValue)
 
 
-class Keeping(Generic[K]):
+class MaintainedBlock(Generic[K]):
     """A context manager that maintains the value from ``make`` in the background while its block runs. An
     error that no retry can fix ends the block."""
 
     def __init__(self, make: Callable[[], K]) -> None:
         self._make: Final = make
         self._scope: BlockScope
-        self._task: Background
+        self._task: BackgroundTask
         self._error: Exception | None = None
 
     async def __aenter__(self) -> K:
         """Waits until the value is ready."""
-        kept, ready = self._make(), anyio.Event()
+        value, ready = self._make(), anyio.Event()
         self._error = None
         self._scope = block_scope()
         self._scope.__enter__()
-        self._task = Background(partial(self._run, kept, ready))
+        self._task = BackgroundTask(partial(self._run, value, ready))
         try:
             self._task.start()
             await ready.wait()
         except BaseException as error:
             await self.__aexit__(type(error), error, error.__traceback__)
             raise
-        return kept
+        return value
 
-    async def _run(self, kept: K, ready: anyio.Event) -> None:
+    async def _run(self, value: K, ready: anyio.Event) -> None:
         try:
             while True:
-                await _attempt(kept, ready)
+                await _attempt(value, ready)
         except Exception as error:
             self._error = error  # ``__aexit__`` raises it once the block is cancelled.
             self._scope.cancel()
         finally:
-            kept._end(self._error)
+            value._find_end_entry(self._error)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -81,24 +81,24 @@ class Keeping(Generic[K]):
         """Stops the background task. If the task had failed, raises its error, unless the block raised
         another error."""
         try:
-            is_over = bool(self._scope.__exit__(kind, error, trace))
+            was_cancelled = bool(self._scope.__exit__(kind, error, trace))
         finally:
             await self._task.stop()
-        if self._error is not None and (error is None or is_over):
+        if self._error is not None and (error is None or was_cancelled):
             raise self._error
-        return is_over
+        return was_cancelled
 
 
-async def _attempt(kept: Kept, ready: anyio.Event) -> None:
+async def _attempt(value: MaintainedValue, ready: anyio.Event) -> None:
     """Makes one attempt, and returns when the next one is due. Until the value is first ready, refusals such
     as an exceeded quota are raised instead of retried."""
     PATIENCE.set(ready.is_set() or None)
     try:
-        await kept._keep(ready)
+        await value._keep_lease(ready)
     except _INTERRUPTIONS:
         await anyio.lowlevel.checkpoint()
     except QuorateError as error:
-        goes_on = ready.is_set() and (error.retry == Retry.SAFE or is_passing(error))
-        if not goes_on and not isinstance(error, SessionClosing):
+        should_retry = ready.is_set() and (error.retry == Retry.SAFE or is_transient(error))
+        if not should_retry and not isinstance(error, SessionClosing):
             raise
         await anyio.sleep(PAUSE_SECONDS)

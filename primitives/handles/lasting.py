@@ -19,14 +19,14 @@ from quorate.primitives.errors import (
     QuotaExceeded,
     SessionClosing,
     Unavailable,
-    is_of_late_token,
+    is_awaiting_token,
 )
 
 T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 1.0
 """The pause before another attempt, after the cluster has refused one."""
-_PASSING: Final = (DiskFull, QuotaExceeded, SessionClosing, Unavailable)
+_TRANSIENT_ERRORS: Final = (DiskFull, QuotaExceeded, SessionClosing, Unavailable)
 """Errors that go away by themselves. Their subclasses, such as ClientClosed, do not count."""
 PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
 """Whether requests and watches wait through outages: True in a long-running loop, False in a single call that
@@ -51,12 +51,12 @@ class Patience:
             PATIENCE.reset(self._token)
 
 
-def is_passing(error: QuorateError) -> bool:
+def is_transient(error: QuorateError) -> bool:
     """Whether the error's cause goes away without a change to the program."""
-    return is_of_late_token(error) or type(error) in _PASSING
+    return is_awaiting_token(error) or type(error) in _TRANSIENT_ERRORS
 
 
-async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
+async def retry_transient(attempt: Callable[[], Awaitable[T]]) -> T:
     """Returns the result of ``attempt``, which waits for a loop's next item. Retries after transient
     errors."""
     with Patience(True):
@@ -64,12 +64,12 @@ async def outlast(attempt: Callable[[], Awaitable[T]]) -> T:
             try:
                 return await attempt()
             except QuorateError as error:
-                if not is_passing(error):
+                if not is_transient(error):
                     raise
             await anyio.sleep(PAUSE_SECONDS)
 
 
-class Resumable(AsyncGenerator[T, None]):
+class ResumableGenerator(AsyncGenerator[T, None]):
     """An async generator that stays usable if a wait for its next item is cancelled.
 
     The cancellation ends the generator that ``begin`` has returned, so nothing is left to close. The next
@@ -85,7 +85,7 @@ class Resumable(AsyncGenerator[T, None]):
     async def asend(self, value: None) -> T:
         """Waits for the next item."""
         try:
-            return await outlast(self._take)
+            return await retry_transient(self._take)
         except Exception:
             self._begin = None
             raise

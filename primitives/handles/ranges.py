@@ -16,19 +16,19 @@ from typing import Any, Final, Generic, TypeVar
 from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
 from quorate.primitives.handles.gathering import GatheredStep
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
-from quorate.primitives.handles.items import Paged, Turns
-from quorate.primitives.handles.many import Source, everywhere, partition_of, until_current
+from quorate.primitives.handles.items import PagedIterator, TurnLock
+from quorate.primitives.handles.many import QuerySource, call_all_partitions, partition_of, retry_if_recreated
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.public import publish
-from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
+from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, build_numbered_key
 from quorate.primitives.wire.codec import Key, decode_key, encode_key
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 T = TypeVar("T")
 Row = tuple[bytes, bytes]
@@ -63,7 +63,7 @@ class Bounds:
         return cls(*(b"" if key is None else encode_key(key) for key in (start, end)))
 
     @classmethod
-    def chosen(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
+    def from_options(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
         """Returns the bounds of a range, or of a prefix. Raises ValueError if both are given."""
         if prefix is None:
             return cls.between(start, end)
@@ -72,7 +72,7 @@ class Bounds:
         return cls.with_prefix(prefix)
 
     @classmethod
-    def to_remove(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
+    def for_removal(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
         """Returns the bounds of a range or a prefix to remove. Raises ValueError if they are missing or
         empty, which would remove everything."""
         if start is None and end is None and prefix is None:
@@ -80,12 +80,12 @@ class Bounds:
         if prefix in _EMPTY or (start in _EMPTY and end is None):
             what = "prefix" if start is None else "start"
             raise ValueError(f"the {what} is empty, which means all texts; clear() removes everything")
-        return cls.chosen(start, end, prefix)
+        return cls.from_options(start, end, prefix)
 
     @classmethod
     def with_prefix(cls, prefix: str | bytes) -> Bounds:
         """Returns the range of all keys that have the prefix's type and begin with it."""
-        data = _encoded_prefix(prefix)
+        data = _encode_prefix(prefix)
         stem = data.rstrip(b"\xff")
         return cls(data, stem[:-1] + bytes((stem[-1] + 1,)))
 
@@ -95,8 +95,8 @@ class Bounds:
         key itself."""
         data = encode_key(key)
         if below:
-            return cls(b"", _behind(data) if inclusive else data)
-        return cls(data if inclusive else _behind(data), b"")
+            return cls(b"", _key_after(data) if inclusive else data)
+        return cls(data if inclusive else _key_after(data), b"")
 
     def contains(self, key: bytes) -> bool:
         """Whether an encoded key is in the range."""
@@ -108,23 +108,23 @@ class Bounds:
         return f"from {decode_key(self.start)!r}" if self.start else "from the first key"
 
 
-def _behind(key: bytes) -> bytes:
+def _key_after(key: bytes) -> bytes:
     """The first key after ``key``."""
     return key + b"\x00"
 
 
-def _encoded_prefix(prefix: str | bytes) -> bytes:
+def _encode_prefix(prefix: str | bytes) -> bytes:
     if not isinstance(prefix, str | bytes):
         raise TypeError(f"a prefix is str or bytes, not {type(prefix).__name__}")
     return encode_key(prefix)
 
 
-def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
+def check_missing_revision(ref: Reference, revision: int | None) -> None:
     """Raises Compacted if a read asks for a revision above 0 of a key space that does not exist. An empty
     result would wrongly claim that the key space had no entries at that revision."""
     if revision:
         raise Compacted(
-            f"revision {revision} of {shown_name(ref.name)} is gone: the key space does not exist, since it"
+            f"revision {revision} of {format_name(ref.name)} is gone: the key space does not exist, since it"
             " was deleted or is newer than the backup that was restored; read everything again"
         )
 
@@ -143,12 +143,12 @@ class Ranges(AsyncIterator[Page[T]]):
     __slots__ = (
         "_bounds",
         "_has_begun",
-        "_left",
-        "_made",
+        "_make_item",
+        "_page_lock",
+        "_remaining",
         "_reverse",
         "_revision",
         "_source",
-        "_turning",
         "_values",
     )
 
@@ -156,7 +156,7 @@ class Ranges(AsyncIterator[Page[T]]):
         self,
         port: ClientPort,
         ref: Reference,
-        made: Callable[[bytes, bytes], T],
+        make_item: Callable[[bytes, bytes], T],
         bounds: Bounds,
         *,
         values: bool,
@@ -169,62 +169,66 @@ class Ranges(AsyncIterator[Page[T]]):
             raise TypeError(f"limit is an int, not {type(limit).__name__}")
         if limit is not None and limit < 0:
             raise ValueError(f"limit is a number from 0, not {limit}")
-        self._source: Final = Source(port, ref, read)
-        self._made: Final = made
+        self._source: Final = QuerySource(port, ref, read)
+        self._make_item: Final = make_item
         self._values: Final = values
         self._reverse: Final = reverse
-        self._left = limit
+        self._remaining = limit
         self._bounds: Bounds | None = bounds
         """The unread part of the range; None once everything is read."""
         self._revision = revision
         self._has_begun = False
-        self._turning: Final = Turns()
+        self._page_lock: Final = TurnLock()
 
     async def __anext__(self) -> Page[T]:
         """Reads the next page."""
-        async with self._turning:
-            page = await self._next()
-            while not page.items and self._bounds is not None and self._left != 0:
-                page = await self._next()
+        async with self._page_lock:
+            page = await self._read_page()
+            while not page.items and self._bounds is not None and self._remaining != 0:
+                page = await self._read_page()
             return page
 
-    async def _next(self) -> Page[T]:
+    async def _read_page(self) -> Page[T]:
         bounds = self._bounds
-        if bounds is None or self._left == 0:
+        if bounds is None or self._remaining == 0:
             raise StopAsyncIteration
         source = self._source
         # A stale partition count is harmless: it only changes the size of the page.
-        count = source.partitions if self._has_begun else await source.port.partitions(source.ref) or 1
-        wanted = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
+        partition_count = (
+            source.partitions if self._has_begun else await source.port.partitions(source.ref) or 1
+        )
+        wanted = PAGE_ROWS_MAX if self._remaining is None else min(PAGE_ROWS_MAX, self._remaining)
         # Each partition holds about the same share of the page. Asking for a few extra rows often saves
         # another page.
-        share = wanted // count
+        share = wanted // partition_count
         rows_max = min(wanted, share + isqrt(share) + 3)
         args = [bounds.start, bounds.end, rows_max, self._values, self._reverse]
         if self._revision is not None:
             args.append(self._revision)
-        asked = await source.query_all(QueryOp.RANGE, args)
-        answers = [answer for answer in asked if answer is not None]
-        now = await source.port.position(source.ref) if asked and all(asked) else None
-        if now is None:
+        all_answers = await source.query_all(QueryOp.RANGE, args)
+        answers = [answer for answer in all_answers if answer is not None]
+        current_position = (
+            await source.port.position(source.ref) if all_answers and all(all_answers) else None
+        )
+        if current_position is None:
             if self._has_begun:
-                raise Deleted(f"{shown_name(source.ref.name)} was deleted while a range of it was read")
-            refuse_revision_of_missing(source.ref, self._revision)
+                raise Deleted(f"{format_name(source.ref.name)} was deleted while a range of it was read")
+            check_missing_revision(source.ref, self._revision)
             raise StopAsyncIteration
         self._has_begun = True
         if self._revision == 0:
             self._revision = answers[0].revision
-        rows, self._bounds = _merged(answers, bounds, wanted, reverse=self._reverse)
+        rows, self._bounds = _merge_pages(answers, bounds, wanted, reverse=self._reverse)
         if self._revision is not None and rows and not rows[-1][1]:
             rows.pop()  # This row is not an entry: it only marks where the next page begins.
-        if self._left is not None:
-            self._left -= len(rows)
+        if self._remaining is not None:
+            self._remaining -= len(rows)
         revisions = [answer.revision for answer in answers] if self._revision is None else [self._revision]
-        position = Position.at(now.cluster, now.primitive, revisions)
-        return Page(tuple([self._made(*row) for row in rows]), position)
+        position = Position.at(current_position.cluster, current_position.primitive, revisions)
+        return Page(tuple([self._make_item(*row) for row in rows]), position)
 
 
-def _merged(
+def _merge_pages(
     answers: list[Answer], bounds: Bounds, rows_max: int, *, reverse: bool
 ) -> tuple[list[Row], Bounds | None]:
     """Merges the partitions' pages into one page. Returns its rows and the remaining range, or None if
@@ -232,10 +236,10 @@ def _merged(
     rows: list[Row] = []
     ends: list[bytes] = []
     for answer in answers:
-        found, more = decode_page(answer.result)
-        rows += found
+        page_rows, more = decode_page(answer.result)
+        rows += page_rows
         if more:
-            ends.append(found[-1][0])
+            ends.append(page_rows[-1][0])
     if len(answers) > 1:
         rows.sort(key=itemgetter(0), reverse=reverse)
     if len(rows) > rows_max:
@@ -246,10 +250,10 @@ def _merged(
         last = max(ends)
         return [row for row in rows if row[0] >= last], Bounds(bounds.start, last)
     last = min(ends)
-    return [row for row in rows if row[0] <= last], Bounds(_behind(last), bounds.end)
+    return [row for row in rows if row[0] <= last], Bounds(_key_after(last), bounds.end)
 
 
-class Items(Paged[T]):
+class Items(PagedIterator[T]):
     """Iterates over the items of :class:`Ranges`."""
 
     __slots__ = ("_pages",)
@@ -258,14 +262,14 @@ class Items(Paged[T]):
         super().__init__()
         self._pages: Final = pages
 
-    async def _turn(self) -> None:
+    async def _fetch_page(self) -> None:
         self._rows.extend((await anext(self._pages)).items)
 
 
 async def count_as_step(port: ClientPort, ref: Reference, bounds: Bounds, step: GatheredStep) -> int:
     """Counts the entries of a range in a transaction, where each partition has to be read by itself."""
 
-    def matters(event: StreamEvent) -> bool:
+    def affects_count(event: StreamEvent) -> bool:
         return bounds.contains(event.key) and (event.kind != EventKind.PUT or event.previous is None)
 
     async def count(partition: int) -> int:
@@ -277,27 +281,27 @@ async def count_as_step(port: ClientPort, ref: Reference, bounds: Bounds, step: 
             total += len(rows)
             if not more:
                 return total
-            start = _behind(rows[-1][0])
+            start = _key_after(rows[-1][0])
 
-    step.depend_on(matters)
-    return sum(await everywhere(port, ref, count))
+    step.depend_on(affects_count)
+    return sum(await call_all_partitions(port, ref, count))
 
 
 async def find_end(
     port: ClientPort, ref: Reference, bounds: Bounds, *, last: bool, values: bool, read: ReadLevel
 ) -> Row | None:
     """Returns the first or the last entry of a range, or None."""
-    ends = await _ends(port, ref, bounds, last=last, values=values, read=read)
+    ends = await _find_partition_ends(port, ref, bounds, last=last, values=values, read=read)
     return ends[0][1] if ends else None
 
 
-async def _ends(
+async def _find_partition_ends(
     port: ClientPort, ref: Reference, bounds: Bounds, *, last: bool, values: bool, read: ReadLevel
 ) -> list[tuple[int, Row]]:
     """Returns the first (or last) entry of each non-empty partition, with its partition. The list is sorted
     so that the overall first (or last) entry comes first."""
     args = [bounds.start, bounds.end, 1, values, last]
-    answers = await everywhere(
+    answers = await call_all_partitions(
         port, ref, lambda at: port.query(ref, QueryOp.RANGE, args, partition=at, read=read)
     )
     pages = [(at, decode_page(answer.result)[0]) for at, answer in enumerate(answers) if answer is not None]
@@ -311,7 +315,7 @@ async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None
     other partitions, as they were read. If other clients have removed it meanwhile and no other such entry is
     left, this reads again.
     """
-    return await until_current(ref, partial(_pop_end, port, ref, last=last))
+    return await retry_if_recreated(ref, partial(_pop_end, port, ref, last=last))
 
 
 async def _pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None:
@@ -321,13 +325,13 @@ async def _pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | Non
             return None
         partition, bounds = 0, Bounds()
         if partitions:
-            ends = await _ends(port, ref, bounds, last=last, values=False, read=LINEARIZABLE)
+            ends = await _find_partition_ends(port, ref, bounds, last=last, values=False, read=LINEARIZABLE)
             if not ends:
                 return None
             partition = ends[0][0]
             if len(ends) > 1:
-                other = ends[1][1][0]
-                bounds = Bounds(other, b"") if last else Bounds(b"", other)
+                runner_up_key = ends[1][1][0]
+                bounds = Bounds(runner_up_key, b"") if last else Bounds(b"", runner_up_key)
         answer = await port.command(ref, Op.POP, [bounds.start, bounds.end, last], partition=partition)
         if answer.code == Code.OK:
             return decode_page(answer.result)[0][0]
@@ -349,26 +353,26 @@ async def append(
 
     A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses
     it, and the partition of the key sets the entry."""
-    data = _encoded_prefix(prefix)
+    data = _encode_prefix(prefix)
     if len(data) > PREFIX_BYTES_MAX + 1:
         raise TooLarge(f"a prefix of {len(data) - 1} bytes; at most {PREFIX_BYTES_MAX} are allowed")
 
     async def work() -> bytes:
-        chooser = await partition_of(port, ref, data)
+        prefix_partition = await partition_of(port, ref, data)
         is_pinned = not await port.partitions(ref)
         while True:
-            number, partition = 0, chooser
+            number, partition = 0, prefix_partition
             if not is_pinned:
-                chosen = await port.command(ref, Op.NUMBER, [], partition=chooser)
-                number = int(U64.unpack(chosen.result)[0])
-                partition = await partition_of(port, ref, numbered(data, number))
+                number_answer = await port.command(ref, Op.NUMBER, [], partition=prefix_partition)
+                number = int(U64.unpack(number_answer.result)[0])
+                partition = await partition_of(port, ref, build_numbered_key(data, number))
             answer = await port.command(
                 ref, Op.APPEND, [data, number, *more], body, partition=partition, deferred=deferred
             )
             if answer.code == Code.OK:
                 return answer.result
 
-    return await until_current(ref, work)
+    return await retry_if_recreated(ref, work)
 
 
 publish(Page)

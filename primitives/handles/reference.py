@@ -58,14 +58,14 @@ class Reference:
         """If set, calls reach only the primitive with this id. They never create a primitive, and raise
         Deleted if another primitive has taken the name."""
 
-    def fixed(self, found: Resolved) -> Reference:
+    def bind_to(self, resolved: Resolved) -> Reference:
         """Returns a new reference that reaches only this primitive, never a later one of the same name."""
         ref = Reference(self.namespace, self.name, self.type, self.partitions, None)
-        ref.only = found.primitive
-        ref.resolve(found)
+        ref.only = resolved.primitive
+        ref.resolve(resolved)
         return ref
 
-    def resolve(self, found: Resolved) -> None:
+    def resolve(self, resolved: Resolved) -> None:
         """Records which primitive has the name."""
-        self.primitive, self.spread, self.last = found.primitive, found.spread, found
-        self.slots = [None] * found.spread
+        self.primitive, self.spread, self.last = resolved.primitive, resolved.spread, resolved
+        self.slots = [None] * resolved.spread

@@ -117,24 +117,24 @@ def is_condition(method: Callable[..., Any]) -> bool:
     return method.__name__.startswith("check")
 
 
-def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:
+def to_step(candidate: Step[Any] | tuple[Any, ...]) -> Step[Any]:
     """Converts a tuple of a method and its arguments to a step. Returns a step unchanged."""
-    if isinstance(given, Step):
-        return given
-    if not isinstance(given, tuple) or not given:
+    if isinstance(candidate, Step):
+        return candidate
+    if not isinstance(candidate, tuple) or not candidate:
         raise TypeError(
-            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {given!r}: {_remedy(given)}"
+            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {candidate!r}: {_suggest_fix(candidate)}"
         )
-    return step(*given)
+    return step(*candidate)
 
 
-def _remedy(given: object) -> str:
+def _suggest_fix(argument: object) -> str:
     """Returns a hint on how to correct an argument of ``transact`` that is not a step."""
-    if isinstance(given, list):
+    if isinstance(argument, list):
         return "write * before a list of steps"
-    if callable(given):
+    if callable(argument):
         return "put the method and its arguments in parentheses"
-    if isinstance(given, Awaitable):
+    if isinstance(argument, Awaitable):
         return "do not call the method"
     return "do not call the method; if you did, that call has taken effect by itself"
 

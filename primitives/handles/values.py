@@ -46,6 +46,6 @@ def codec_of(kind: Any, *, or_none: bool = False) -> Codec:
     type cannot be stored."""
     if kind is UNTYPED or kind is Any or kind is object:
         return PLAIN
-    from quorate.primitives.wire.typed_codec import typed_codec  # Imported late because it loads msgspec.
+    from quorate.primitives.wire.typed_codec import get_typed_codec  # Imported late because it loads msgspec.
 
-    return typed_codec(kind, or_none)
+    return get_typed_codec(kind, or_none)

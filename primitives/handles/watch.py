@@ -91,7 +91,7 @@ class WatchPort(Protocol):
         event after its creation."""
 
     @property
-    def is_here(self) -> bool:
+    def is_in_client_thread(self) -> bool:
         """Whether the caller is in the client's thread. Only that thread may take events."""
 
     @property
@@ -115,7 +115,7 @@ class WatchPort(Protocol):
         """Waits for the next event."""
 
 
-def _nothing(data: bytes) -> Any:
+def _decode_nothing(data: bytes) -> Any:
     return None
 
 
@@ -125,7 +125,7 @@ class EventShape:
 
     value: Callable[[bytes], Any]
     """Decodes an event's value, unless it is empty."""
-    key: Callable[[bytes], Any] = _nothing
+    key: Callable[[bytes], Any] = _decode_nothing
     """Decodes an event's key, unless it is empty."""
     kinds: Mapping[int, str] = field(default_factory=dict)
     """The names of the event kinds that are specific to this type."""
@@ -147,42 +147,51 @@ class Listing:
     newer than the event, shows the key. So pages and events together always add up to the current state.
     """
 
-    __slots__ = ("_after", "_done", "_end", "_filter", "_is_prefix", "_left", "after", "held")
+    __slots__ = (
+        "_done",
+        "_end",
+        "_filter",
+        "_initial_after",
+        "_is_prefix",
+        "_pending_partitions",
+        "after",
+        "held",
+    )
 
     def __init__(self, filter: bytes, *, is_prefix: bool) -> None:
         self._filter: Final = filter
         self._is_prefix: Final = is_prefix
-        self._left: deque[int] = deque()
+        self._pending_partitions: deque[int] = deque()
         self._done: set[int] = set()
-        self._after: Final = before(filter)
-        self._end = self._after
+        self._initial_after: Final = key_before(filter)
+        self._end = self._initial_after
         """The last key that has been listed in the current partition."""
-        self.after = self._after
+        self.after = self._initial_after
         """The next page starts after this key."""
         self.held: deque[StreamEvent] = deque()
         """Events of the current partition that are newer than the page being listed."""
 
     def begin(self, partitions: list[int]) -> None:
         """Sets the partitions to list."""
-        self._left.extend(partitions)
+        self._pending_partitions.extend(partitions)
 
     @property
     def partition(self) -> int | None:
         """The partition being listed; None when all are done."""
-        return self._left[0] if self._left else None
+        return self._pending_partitions[0] if self._pending_partitions else None
 
-    def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
+    def accept_page(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
         """Advances the listing by a page, and returns the rows that match the filter."""
-        found = [row for row in rows if self._wants(row[0])]
+        matching_rows = [row for row in rows if self._matches_filter(row[0])]
         last = rows[-1][0] if rows else self.after
         if more and not self._is_past(last):
             self.after = self._end = last
         else:
-            self._done.add(self._left.popleft())
-            self.after = self._end = self._after
-        return found
+            self._done.add(self._pending_partitions.popleft())
+            self.after = self._end = self._initial_after
+        return matching_rows
 
-    def _wants(self, key: bytes) -> bool:
+    def _matches_filter(self, key: bytes) -> bool:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
 
     def _is_past(self, key: bytes) -> bool:
@@ -198,7 +207,7 @@ class Listing:
             return True
         if event.partition != self.partition:
             return False
-        return event.key <= self._end if event.key else self._end != self._after
+        return event.key <= self._end if event.key else self._end != self._initial_after
 
 
 class IndexListing(Listing):
@@ -209,32 +218,32 @@ class IndexListing(Listing):
     elements in between are missing, and the page is requested again from an earlier index.
     """
 
-    __slots__ = ("_ahead", "_start", "count")
+    __slots__ = ("_overlap", "_start", "count")
 
     def __init__(self) -> None:
         super().__init__(b"", is_prefix=True)
         self.count = 0
         self._start = 0
         """The index at which the next page begins."""
-        self._ahead = 0
+        self._overlap = 0
         """How many already listed elements the next page repeats, in case some are removed meanwhile."""
 
-    def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
+    def accept_page(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
         """Advances the listing by a page, and returns the rows that were not listed before."""
-        found: list[tuple[bytes, bytes]] = []
+        new_rows: list[tuple[bytes, bytes]] = []
         if self._start > self.count:
-            self._ahead = 2 * self._ahead + 1
+            self._overlap = 2 * self._overlap + 1
         else:
-            found = rows[self.count - self._start :]
-            self.count += len(found)
+            new_rows = rows[self.count - self._start :]
+            self.count += len(new_rows)
             if not more:
-                self._done.add(self._left.popleft())
-                return found
-            if not found:
-                self._ahead //= 2
-        self._start = max(0, self.count - self._ahead)
+                self._done.add(self._pending_partitions.popleft())
+                return new_rows
+            if not new_rows:
+                self._overlap //= 2
+        self._start = max(0, self.count - self._overlap)
         self.after = _INDEX.pack(self._start - 1) if self._start else b""
-        return found
+        return new_rows
 
     def has_listed(self, event: StreamEvent) -> bool:
         """Whether the event concerns the listed elements, so that it must be passed on."""
@@ -256,7 +265,7 @@ class IndexListing(Listing):
 _INDEX: Final = struct.Struct(">Q")
 
 
-def before(key: bytes) -> bytes:
+def key_before(key: bytes) -> bytes:
     """Returns a key that sorts just before ``key``, or an empty key if ``key`` is empty. Other keys between
     the two are possible but unlikely."""
     if not key:

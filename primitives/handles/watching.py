@@ -32,7 +32,7 @@ from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 
 BUFFER_BYTES_MAX: Final = 1 << 30
-_ROWS_FOR_A_KEY: Final = 4
+_SINGLE_KEY_PAGE_ROWS: Final = 4
 """The page size when listing a single key. The page starts just before the key, so a few rows suffice."""
 
 
@@ -65,10 +65,10 @@ class Watch(Generic[V]):
 
     __slots__ = (
         "_filter",
+        "_is_prefix",
+        "_kind_names",
         "_listing",
-        "_made",
         "_port",
-        "_prefix",
         "_progress",
         "_ready",
         "_ref",
@@ -107,11 +107,11 @@ class Watch(Generic[V]):
         self._ref: Final = ref
         self._shape: Final = shape
         self._filter: Final = key if key is not None else prefix or b""
-        self._prefix: Final = key is None
+        self._is_prefix: Final = key is None
         self._listing: Listing | None = None
         if initial:
             self._listing = (
-                IndexListing() if shape.is_indexed else Listing(self._filter, is_prefix=self._prefix)
+                IndexListing() if shape.is_indexed else Listing(self._filter, is_prefix=self._is_prefix)
             )
         self._progress: Final = progress
         self._ready: deque[Event[V]] = deque()
@@ -124,7 +124,7 @@ class Watch(Generic[V]):
             progress=progress,
             buffer_bytes=buffer_bytes,
         )
-        self._made: Final = {**KIND_NAMES, **shape.kinds}
+        self._kind_names: Final = {**KIND_NAMES, **shape.kinds}
 
     @property
     def position(self) -> Position | None:
@@ -138,19 +138,19 @@ class Watch(Generic[V]):
         await self._stream.__aenter__()
         if self._listing is not None:
             try:
-                await self._begin(self._listing)
+                await self._begin_listing(self._listing)
             except BaseException as error:
                 await self._stream.__aexit__(type(error), error, error.__traceback__)
                 raise
         return self
 
-    async def _begin(self, listing: Listing) -> None:
+    async def _begin_listing(self, listing: Listing) -> None:
         partitions = await self._port.partitions(self._ref) if self._stream.existed else None
         if partitions is None:
             self._end_listing()
-        elif not self._prefix and partitions:
-            spread = await self._port.spread(self._ref, [self._filter])
-            listing.begin([] if spread is None else [spread[0][0]])
+        elif not self._is_prefix and partitions:
+            key_groups = await self._port.spread(self._ref, [self._filter])
+            listing.begin([] if key_groups is None else [key_groups[0][0]])
         else:
             listing.begin(list(range(max(1, partitions))))
 
@@ -171,8 +171,8 @@ class Watch(Generic[V]):
                 return self._ready.popleft()
             if self._listing is not None:
                 with Patience(PATIENCE.get() is not False):
-                    await self._list(self._listing)
-        return self._event(await self._stream.next())
+                    await self._list_next_page(self._listing)
+        return self._decode_event(await self._stream.next())
 
     @property
     def is_listing(self) -> bool:
@@ -201,14 +201,14 @@ class Watch(Generic[V]):
 
         :meta private:
         """
-        if not self._stream.is_here:
+        if not self._stream.is_in_client_thread:
             return None
         if self._ready:
             return self._ready.popleft()
         event = self._stream.pop()
-        return None if event is None else self._event(event)
+        return None if event is None else self._decode_event(event)
 
-    async def _list(self, listing: Listing) -> None:
+    async def _list_next_page(self, listing: Listing) -> None:
         """Reads the next page. Events of keys that are not listed yet are dropped: a later page has them."""
         self._drain(listing)
         partition = listing.partition
@@ -219,7 +219,7 @@ class Watch(Generic[V]):
         shape = self._shape
         if shape.page is None or shape.row is None:
             return
-        args = [listing.after, PAGE_ROWS_MAX if self._prefix else _ROWS_FOR_A_KEY, True]
+        args = [listing.after, PAGE_ROWS_MAX if self._is_prefix else _SINGLE_KEY_PAGE_ROWS, True]
         answer = await self._port.query(self._ref, shape.page, args, partition=partition)
         if answer is None:  # The primitive was deleted meanwhile; the stream reports that.
             self._listing = None
@@ -227,11 +227,11 @@ class Watch(Generic[V]):
         # Events up to the answer's revision are older than the page, so they come first.
         rows, more = decode_page(answer.result)
         self._drain(listing, until=answer.revision)
-        for key, content in listing.listed(rows, more):
-            listed = shape.row(key, content)
-            if listed is None:
+        for key, content in listing.accept_page(rows, more):
+            decoded = shape.row(key, content)
+            if decoded is None:
                 continue
-            value, revision = listed
+            value, revision = decoded
             self._ready.append(Event("listed", shape.key(key), value, None, revision, partition))
         self._drain(listing)
 
@@ -246,24 +246,24 @@ class Watch(Generic[V]):
         held back if their revision is above ``until``."""
         held = listing.held
         while held and (until is None or held[0].revision <= until):
-            self._take(listing, held.popleft())
+            self._enqueue_if_listed(listing, held.popleft())
         while (event := self._stream.pop()) is not None:
             if event.partition == listing.partition and until is not None and event.revision > until:
                 held.append(event)
             else:
-                self._take(listing, event)
+                self._enqueue_if_listed(listing, event)
 
-    def _take(self, listing: Listing, event: StreamEvent) -> None:
+    def _enqueue_if_listed(self, listing: Listing, event: StreamEvent) -> None:
         if event.kind != PROGRESS and listing.has_listed(event):
-            self._ready.append(self._event(event))
+            self._ready.append(self._decode_event(event))
 
-    def _event(self, event: StreamEvent) -> Event[V]:
+    def _decode_event(self, event: StreamEvent) -> Event[V]:
         partition, revision, _number, kind, key, value, previous = event
         if kind == PROGRESS:
             return Event(KIND_NAMES[PROGRESS])
         shape = self._shape
         return Event(
-            self._made.get(kind, f"kind {kind}"),
+            self._kind_names.get(kind, f"kind {kind}"),
             shape.key(key) if key else None,
             shape.value(value) if value else None,
             shape.value(previous) if previous else None,

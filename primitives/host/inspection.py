@@ -9,12 +9,19 @@ from typing import Final
 from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target
 from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import HOLDER, HostContext
-from quorate.primitives.host.partitions.catalog import decode_listed_row, is_listed
+from quorate.primitives.host.partitions.catalog import decode_listing_row, is_listed
 from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.rows.layout import ATTENDED, GROUP_NAMES, TARGET, HostTable, after, target_of
+from quorate.primitives.host.rows.layout import (
+    ATTENDED,
+    GROUP_NAMES,
+    TARGET,
+    HostTable,
+    prefix_end,
+    target_of,
+)
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.timers import is_apart
+from quorate.primitives.host.timers import is_user_timer
 from quorate.primitives.host.user_machines.comparing import is_inert
 from quorate.primitives.replicated.machine import View
 from quorate.primitives.wire.claims import Claim
@@ -40,52 +47,55 @@ class Inspection:
     def sessions_of(self, session_id: bytes) -> list[int]:
         """Returns the session numbers under which this group knows the live session ``session_id``. There can
         be several, because a slot that moves here brings its own entry for each session that used it."""
-        return [session.number for session in self._sessions.of_family(session_id)]
+        return [session.number for session in self._sessions.find_by_family(session_id)]
 
-    def sessions_behind(self, number: int) -> Iterator[int]:
+    def sessions_after(self, number: int) -> Iterator[int]:
         """Iterates over the numbers of live sessions above ``number``, ascending."""
         return (session_number for session_number in self._sessions.alive if session_number > number)
 
-    def holdings(self, number: int, rows_max: int) -> int:
+    def count_holdings(self, number: int, rows_max: int) -> int:
         """Returns how many things the live session ``number`` holds, such as locks, claimed tasks and places
         in wait queues. At most ``rows_max`` partitions are counted."""
         session = self._sessions.alive.get(number)
         if session is None:
             return 0
-        held = 0
+        total = 0
         for slot, dedup in session.dedups.items():
             start = U64.pack(dedup.session)
             holdings = self._instances.slot_table(slot, HostTable.HOLDING)
-            for _, count in islice(holdings.scan(start, after(start)), rows_max):
-                held += U32.unpack(count)[0]
+            for _, count in islice(holdings.scan(start, prefix_end(start)), rows_max):
+                total += U32.unpack(count)[0]
                 rows_max -= 1
-        return held
+        return total
 
-    def of_users(self, slots: Slots) -> list[Instance]:
+    def list_user_machines(self, slots: Slots) -> list[Instance]:
         """Returns the users' state machines that have had a call, and are not stopped. Reads every slot."""
-        digests = [self._instances.slot_table(slot, HostTable.DIGEST) for slot in slots.owned()]
-        found = [self._instances.find(target_of(key)) for table in digests for key, _ in table.scan()]
-        return [one for one in found if one is not None and not is_inert(one)]
+        digests = [self._instances.slot_table(slot, HostTable.DIGEST) for slot in slots.list_owned()]
+        instances = [self._instances.find(target_of(key)) for table in digests for key, _ in table.scan()]
+        return [instance for instance in instances if instance is not None and not is_inert(instance)]
 
-    def unattended(self, slots: Slots) -> set[Target]:
+    def find_with_holds_or_timers(self, slots: Slots) -> set[Target]:
         """Returns the partitions that have a hold, or a timer of a user's state machine. Scans all holds and
         all timers."""
         tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
         keys = {
-            target_of(row[: TARGET.size]) for one in tables for handle, row in one.rows() if is_apart(handle)
+            target_of(row[: TARGET.size])
+            for table in tables
+            for handle, row in table.rows()
+            if is_user_timer(handle)
         }
-        used = {slot for session in self._sessions.alive.values() for slot in session.dedups}
-        for slot in used:
+        used_slots = {slot for session in self._sessions.alive.values() for slot in session.dedups}
+        for slot in used_slots:
             for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan():
                 keys.add(target_of(U16.pack(slot) + key[U64.size :]))
         return keys
 
-    def waiting(self, number: int) -> int:
+    def count_waiting(self, number: int) -> int:
         """Returns how many commands of a live session wait for a deferred reply, such as the grant of a
         lock."""
         session = self._sessions.alive.get(number)
         dedups = [] if session is None else list(session.dedups.values())
-        return sum([target[2] < ATTENDED for dedup in dedups for target in _pending(dedup).values()])
+        return sum([target[2] < ATTENDED for dedup in dedups for target in _load_pending(dedup).values()])
 
     def held(self, numbers: Iterable[int], start: bytes, ids_max: int) -> tuple[list[bytes], bytes | None]:
         """Returns up to ``ids_max`` encoded ids of primitives in which the live sessions with these
@@ -97,13 +107,15 @@ class Inspection:
         places = [(slot, dedup.session) for number in numbers for slot, dedup in alive[number].dedups.items()]
         primitive_ids: dict[bytes, None] = {}
         for slot, number in sorted(places):
-            head, own = U16.pack(slot), U64.pack(number)
-            if head + own < start[: U16.size + U64.size]:
+            slot_key, session_key = U16.pack(slot), U64.pack(number)
+            if slot_key + session_key < start[: U16.size + U64.size]:
                 continue
-            first = max(head + own, start)[U16.size :]
-            for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan(first, after(own)):
+            first = max(slot_key + session_key, start)[U16.size :]
+            for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan(
+                first, prefix_end(session_key)
+            ):
                 if len(primitive_ids) >= ids_max:
-                    return list(primitive_ids), head + key
+                    return list(primitive_ids), slot_key + key
                 _, primitive_slot, revision, _ = HOLDER.unpack(key)
                 primitive_ids[PrimitiveId(SlotId(primitive_slot), Revision(revision)).to_bytes()] = None
         return list(primitive_ids), None
@@ -124,41 +136,41 @@ class Inspection:
         """Counts the group's primitives by namespace, one page at a time. The page begins at the cursor
         ``start``, and ends after ``names_max`` names or ``namespaces_max`` namespaces. Returns the counts and
         the next page's cursor, which is None at the end."""
-        counted: dict[str, int] = {}
+        counts: dict[str, int] = {}
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
         if catalog is None:
-            return counted, None
+            return counts, None
         self._tables.begin_query()
         for key, row in catalog.table(GROUP_NAMES).scan(start):
-            if not names_max or len(counted) >= namespaces_max:
-                return counted, key
+            if not names_max or len(counts) >= namespaces_max:
+                return counts, key
             if is_listed(self._context, row):
                 namespace = key[: key.index(b"\0")].decode()
-                counted[namespace] = counted.get(namespace, 0) + 1
+                counts[namespace] = counts.get(namespace, 0) + 1
             names_max -= 1
-        return counted, None
+        return counts, None
 
     def list_pinned(
         self, types: Container[int], start: bytes, names_max: int, found_max: int
     ) -> tuple[list[tuple[str, str, int, Target]], bytes | None]:
         """Lists the namespace, name, type and partition of each pinned primitive whose type is in ``types``.
         Pages work as in :meth:`count_namespaces`, and also end after ``found_max`` such primitives."""
-        found: list[tuple[str, str, int, Target]] = []
+        primitives: list[tuple[str, str, int, Target]] = []
         catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
         if catalog is None:
-            return found, None
+            return primitives, None
         self._tables.begin_query()
         for key, row in catalog.table(GROUP_NAMES).scan(start):
-            if not names_max or len(found) == found_max:
-                return found, key
+            if not names_max or len(primitives) == found_max:
+                return primitives, key
             names_max -= 1
-            slot, revision, type_, _ = decode_listed_row(row)
+            slot, revision, type_, _ = decode_listing_row(row)
             if type_ in types and slot in self._slots.epochs:  # Otherwise the slot is arriving, or has left.
                 namespace, _, name = key.decode().partition("\0")
-                found.append(
+                primitives.append(
                     (namespace, name, type_, (slot, PrimitiveId(SlotId(slot), Revision(revision)), 0))
                 )
-        return found, None
+        return primitives, None
 
     def open_view(self, target: Target) -> View | None:
         """Returns a view of a partition, valid until the next call; None if the group does not have it."""
@@ -179,7 +191,7 @@ class Inspection:
         moved = self._slots.moved.get(slot)
         return (self._sessions.alive if moved is None else moved.sessions.alive)[number].id
 
-    def waited_for(self, waiting: Iterable[tuple[int, int]], rows_max: int) -> list[Target]:
+    def list_held_partitions(self, waiting: Iterable[tuple[int, int]], rows_max: int) -> list[Target]:
         """Returns up to ``rows_max`` partitions in which sessions wait or hold something, such as a lock.
         ``waiting`` says where to search, as pairs of a session number and a slot."""
         partitions: dict[Target, None] = {}
@@ -189,29 +201,29 @@ class Inspection:
             if dedup is None:
                 continue
             start = U64.pack(dedup.session)
-            for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan(start, after(start)):
+            for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan(start, prefix_end(start)):
                 _, primitive_slot, revision, partition = HOLDER.unpack(key)
                 partitions[slot, PrimitiveId(primitive_slot, Revision(revision)), partition] = None
                 if len(partitions) == rows_max:
                     return list(partitions)
         return list(partitions)
 
-    def awaited(self, calls: Iterable[tuple[int, int, int]]) -> Iterator[PrimitiveId]:
+    def iter_awaited_ids(self, calls: Iterable[tuple[int, int, int]]) -> Iterator[PrimitiveId]:
         """Yields the id of the primitive on which each of the ``calls`` waits for a deferred reply. A call is
         given as (session number, slot, sequence number). Calls that do not wait are skipped."""
         for number, slot, sequence in calls:
             session = self._sessions.alive.get(number)
             dedup = None if session is None else session.dedups.get(slot)
-            target = None if dedup is None else _pending(dedup).get(sequence)
+            target = None if dedup is None else _load_pending(dedup).get(sequence)
             if target is not None:
                 yield target[1]
 
-    def held_by(self, session_id: bytes, rows_max: int) -> list[Target]:
+    def list_held_by(self, session_id: bytes, rows_max: int) -> list[Target]:
         """Returns up to ``rows_max`` partitions in which the session ``session_id`` waits or holds something,
         such as a lock."""
-        sessions = self._sessions.of_family(session_id)
+        sessions = self._sessions.find_by_family(session_id)
         places = ((session.number, slot) for session in sessions for slot in session.dedups)
-        return self.waited_for(places, rows_max)
+        return self.list_held_partitions(places, rows_max)
 
     def claims(self, target: Target, claims_max: int) -> list[tuple[bytes, Claim]]:
         """Returns the first ``claims_max`` holders and waiters of a partition (see :meth:`Machine.claims`),
@@ -228,7 +240,7 @@ class Inspection:
         return 0 if instance is None else instance.type
 
 
-def _pending(dedup: DeduplicationTable) -> dict[int, Target]:
+def _load_pending(dedup: DeduplicationTable) -> dict[int, Target]:
     """Returns a table's waiting commands, by sequence number. A moved slot's table is loaded on first use."""
     if not dedup.is_loaded:
         dedup.load_all()

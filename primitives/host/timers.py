@@ -20,7 +20,7 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 _HANDLE: Final = struct.Struct(">QQ")
 _DEADLINE: Final = struct.Struct(">Q")
 HANDLE_BYTES: Final = _HANDLE.size
-_APART: Final = 1 << 63
+_USER_TIMER_BIT: Final = 1 << 63
 """The bit in a timer's number that marks timers of users' state machines, which are numbered independently of
 the group's counter."""
 _REVISION_BITS: Final = 47
@@ -33,8 +33,8 @@ class TimerCount:
 
     __slots__ = ("made",)
 
-    def __init__(self, made: int) -> None:
-        self.made = made
+    def __init__(self, created: int) -> None:
+        self.made = created
 
 
 class Timers:
@@ -46,12 +46,12 @@ class Timers:
     """
 
     __slots__ = (
-        "_counted_from",
+        "_builtin_scan_start",
         "_first",
         "_first_ms",
-        "_from",
         "_is_changed",
-        "_known",
+        "_is_first_known",
+        "_scan_start",
         "_table",
         "_undo",
         "count",
@@ -66,22 +66,22 @@ class Timers:
         """The deadline of the earliest timer. It is cached, since the node asks for it in every round."""
         self._is_changed = False
         """Whether a timer was added or removed since the last rollback."""
-        self._known = False
+        self._is_first_known = False
         """Whether ``_first`` is up to date. If so, ``_first`` is the earliest timer's handle, or None if
         there is no timer."""
-        self._from = b""
+        self._scan_start = b""
         """The key at which scans start. Invariant: ``_from <= handle`` for every timer."""
-        self._counted_from = b""
+        self._builtin_scan_start = b""
         """The start key for scans that skip the timers of users' state machines. Invariant: ``_counted_from
         <= handle`` for every other timer."""
 
-    def begin_with(self, first: bytes | None) -> None:
+    def init_first(self, first: bytes | None) -> None:
         """Tells a new object the handle of the earliest stored timer, or None if there is none. That saves
         :meth:`first_ms` a seek."""
-        self._known = True
+        self._is_first_known = True
         if first is not None:
             self._set_first(first)
-            self._from = first
+            self._scan_start = first
 
     def restore(self, key: bytes, previous: bytes | None) -> None:
         """Decrements the group's count of created timers, when the command that created a timer is undone.
@@ -91,20 +91,20 @@ class Timers:
     def rollback(self) -> None:
         """Invalidates the cached deadline of the earliest timer, because a command's changes were undone."""
         if self._is_changed:
-            self._known = self._is_changed = False
+            self._is_first_known = self._is_changed = False
 
     def arm(self, deadline_ms: int, target: bytes, payload: bytes) -> bytes:
         """Creates a timer and returns its handle, the key by which :meth:`disarm` cancels it. ``target`` is
         the address of the timer's partition, in the 14 bytes of :data:`layout.TARGET`."""
-        made = self.count.made + 1
-        handle = _HANDLE.pack(deadline_ms, made)
+        number = self.count.made + 1
+        handle = _HANDLE.pack(deadline_ms, number)
         self._table.put(handle, target + payload)
-        self.count.made = made
+        self.count.made = number
         self._undo.append((self, handle, None))
-        self._note(handle)
+        self._on_timer_added(handle)
         return handle
 
-    def arm_apart(
+    def arm_user_timer(
         self, deadline_ms: int, revision: int, target: bytes, payload: bytes, owner: bytes = b""
     ) -> bytes:
         """Creates a timer for a user's state machine, and returns the timer's key.
@@ -116,11 +116,11 @@ class Timers:
         The key ends with ``owner``. Without that, state machines overwrite each other's timers when the end
         of a session calls them at one revision, and an imported key may equal a new one.
         """
-        within = min(len(self._undo), (1 << _WRITES_BITS) - 1)
-        number = _APART | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | within
+        write_index = min(len(self._undo), (1 << _WRITES_BITS) - 1)
+        number = _USER_TIMER_BIT | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | write_index
         handle = _HANDLE.pack(deadline_ms, number) + owner
         self._table.put(handle, target + payload)
-        self._note(handle)
+        self._on_timer_added(handle)
         return handle
 
     def arm_unnumbered(self, deadline_ms: int, target: bytes, payload: bytes) -> None:
@@ -129,16 +129,16 @@ class Timers:
         Diverged replicas may differ in such timers, so these must affect neither the group's count of timers
         nor its revision. The timer's key is therefore made unique by a hash of ``payload``.
         """
-        handle = _HANDLE.pack(deadline_ms, _APART | xxh3_64_intdigest(payload))
+        handle = _HANDLE.pack(deadline_ms, _USER_TIMER_BIT | xxh3_64_intdigest(payload))
         self.take(handle, target + payload)
 
-    def _note(self, handle: bytes) -> None:
+    def _on_timer_added(self, handle: bytes) -> None:
         self._is_changed = True
-        if self._counted_from and handle < self._counted_from:
-            self._counted_from = handle
-        if handle < self._from:
-            self._from = handle
-        if self._known and (self._first is None or handle < self._first):
+        if self._builtin_scan_start and handle < self._builtin_scan_start:
+            self._builtin_scan_start = handle
+        if handle < self._scan_start:
+            self._scan_start = handle
+        if self._is_first_known and (self._first is None or handle < self._first):
             self._set_first(handle)
 
     def _set_first(self, handle: bytes) -> None:
@@ -148,7 +148,7 @@ class Timers:
         """Inserts the encoded timer ``row`` under the given key ``handle``, for example to move a timer here
         from another table."""
         self._table.put(handle, row)
-        self._note(handle)
+        self._on_timer_added(handle)
 
     def rows(self, after: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
         """Yields (key, encoded timer) for the timers whose keys are greater than ``after``, in the order of
@@ -165,43 +165,43 @@ class Timers:
         self._table.delete(handle)
         self._is_changed = True
         if handle == self._first:
-            self._known = False
+            self._is_first_known = False
 
     def first_ms(self) -> int | None:
         """The first deadline, or None if there is no timer."""
-        if not self._known:
+        if not self._is_first_known:
             self._first = None
-            for handle, _ in self._table.scan(self._from):
+            for handle, _ in self._table.scan(self._scan_start):
                 self._set_first(handle)
-                self._from = handle
+                self._scan_start = handle
                 break
-            self._known = True
+            self._is_first_known = True
         return None if self._first is None else self._first_ms
 
     @property
-    def is_first_apart(self) -> bool:
-        """Whether the earliest timer belongs to a user's state machine; see :meth:`arm_apart`."""
-        return self.first_ms() is not None and self._first is not None and is_apart(self._first)
+    def is_first_user_timer(self) -> bool:
+        """Whether the earliest timer belongs to a user's state machine; see :meth:`arm_user_timer`."""
+        return self.first_ms() is not None and self._first is not None and is_user_timer(self._first)
 
-    def due(self, log_time_ms: int, count: int, skips_apart: bool = False) -> list[bytes]:
+    def list_due(self, log_time_ms: int, count: int, skips_user_timers: bool = False) -> list[bytes]:
         """Returns the keys (handles) of the first ``count`` timers that are due at ``log_time_ms``.
 
-        With ``skips_apart``, leaves out the timers of users' state machines.
+        With ``skips_user_timers``, leaves out the timers of users' state machines.
         """
         first_ms = self.first_ms()
         if first_ms is None or first_ms > log_time_ms:
             return []
-        if skips_apart:
-            return self._due_counted(_DEADLINE.pack(log_time_ms + 1), count)
-        rows = self._table.scan(self._from, _DEADLINE.pack(log_time_ms + 1))
+        if skips_user_timers:
+            return self._list_due_builtin(_DEADLINE.pack(log_time_ms + 1), count)
+        rows = self._table.scan(self._scan_start, _DEADLINE.pack(log_time_ms + 1))
         return [handle for handle, _ in islice(rows, count)]
 
-    def _due_counted(self, end: bytes, count: int) -> list[bytes]:
+    def _list_due_builtin(self, end: bytes, count: int) -> list[bytes]:
         handles: list[bytes] = []
-        for handle, _ in self._table.scan(max(self._from, self._counted_from), end):
+        for handle, _ in self._table.scan(max(self._scan_start, self._builtin_scan_start), end):
             if not handles:
-                self._counted_from = handle
-            if not is_apart(handle):
+                self._builtin_scan_start = handle
+            if not is_user_timer(handle):
                 handles.append(handle)
                 if len(handles) == count:
                     break
@@ -215,7 +215,7 @@ class Timers:
         return row
 
 
-def is_apart(handle: bytes) -> bool:
+def is_user_timer(handle: bytes) -> bool:
     """Whether a timer belongs to a user's state machine; see :meth:`Timers.arm_apart`."""
     return handle[_DEADLINE.size] >= 0x80
 

@@ -16,17 +16,17 @@ BAD_VALUE: Final[Result] = (Code.BAD_REQUEST, b"not a value, or not values of th
 TOO_LARGE: Final[Result] = (Code.TOO_LARGE, b"the command carries too much")
 
 
-def indefinite(noun: str) -> str:
+def add_article(noun: str) -> str:
     """Returns the noun with its article: ``a map``, ``an election``."""
     return f"{'an' if noun[:1] in 'aeiou' else 'a'} {noun}"
 
 
 def bad_op(name: str) -> Result:
     """Returns the error result for an operation that the type ``name`` does not have."""
-    return Code.BAD_REQUEST, f"not an operation of {indefinite(name)}".encode()
+    return Code.BAD_REQUEST, f"not an operation of {add_article(name)}".encode()
 
 
-def within(number: Any, least: int, most: int) -> bool:
+def is_int_within(number: Any, least: int, most: int) -> bool:
     """Returns whether ``number`` is an int from ``least`` to ``most``."""
     return type(number) is int and least <= number <= most
 
@@ -36,18 +36,18 @@ def is_key(key: Any) -> bool:
     return type(key) is bytes and 0 < len(key) <= ENCODED_KEY_BYTES_MAX
 
 
-def asks_page(args: list[Any]) -> bool:
+def is_page_request(args: list[Any]) -> bool:
     """Returns whether ``args`` are valid as the arguments ``[after, rows, values]`` of a query for a page.
     The state machine checks ``after`` itself."""
-    return len(args) == 3 and within(args[1], 1, PAGE_ROWS_MAX) and type(args[2]) is bool
+    return len(args) == 3 and is_int_within(args[1], 1, PAGE_ROWS_MAX) and type(args[2]) is bool
 
 
-def cut(body: bytes, lengths: list[Any], values_max: int) -> list[bytes] | Result:
+def split_values(body: bytes, lengths: list[Any], values_max: int) -> list[bytes] | Result:
     """Splits ``body`` into values of the given ``lengths``. Returns an error result if the lengths do not
     match the body, the body is too large, or there are more than ``values_max`` values."""
     if len(lengths) > values_max or len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
-    if not all(within(length, 1, len(body)) for length in lengths) or sum(lengths) != len(body):
+    if not all(is_int_within(length, 1, len(body)) for length in lengths) or sum(lengths) != len(body):
         return BAD_VALUE
     values: list[bytes] = []
     start = 0

@@ -26,15 +26,15 @@ class CheckedMachine(Machine):
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Checks a command, and executes it."""
-        refusal = self._refusal(self.OPERATIONS.commands.get(op), args, body)
+        refusal = self._find_refusal(self.OPERATIONS.commands.get(op), args, body)
         return self.execute(ctx, op, args, body) if refusal is None else refusal
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Checks a query, and answers it."""
-        refusal = self._refusal(self.OPERATIONS.queries.get(op), args, body)
+        refusal = self._find_refusal(self.OPERATIONS.queries.get(op), args, body)
         return self.read(view, op, args, body) if refusal is None else refusal
 
-    def _refusal(self, operation: Operation | None, args: list[Any], body: bytes) -> Result | None:
+    def _find_refusal(self, operation: Operation | None, args: list[Any], body: bytes) -> Result | None:
         if operation is None:
             return bad_op(self.NAME.replace("_", " "))
         return None if operation.permits(args, body) else BAD_ARGS

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.replicated.arguments import PENDING
-from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import Context, Result, View
 from quorate.primitives.wire.records import U64
 
@@ -22,7 +22,7 @@ PASSED: Final = struct.Struct(">QI")
 that the same event released."""
 
 _STATE: Final = struct.Struct(">QI")
-_REST: Final = struct.Struct(">BQQI")
+_TIMER_PAYLOAD: Final = struct.Struct(">BQQI")
 """A timer's payload after its prefix: the code to answer with, the range of tickets to answer (exclusive
 start, inclusive end), and the index of the next waiter."""
 _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait here")
@@ -39,88 +39,89 @@ class _State(NamedTuple):
 
 
 class Gate:
-    """A gate in ``GATE_TABLES`` tables from ``first`` on. The payloads of its timers begin with ``timer``."""
+    """A gate in ``GATE_TABLES`` tables from ``first`` on. The payloads of its timers begin with
+    ``on_timer``."""
 
-    __slots__ = ("_line", "_states_table", "_timer")
+    __slots__ = ("_states_table", "_timer_prefix", "_wait_queue")
 
     def __init__(self, first: int, timer: bytes) -> None:
         self._states_table: Final = first
-        self._line: Final = Line(first + 1)
-        self._timer: Final = timer
+        self._wait_queue: Final = WaitQueue(first + 1)
+        self._timer_prefix: Final = timer
 
-    def waiting(self, view: View) -> int:
+    def count_waiters(self, view: View) -> int:
         """Returns the number of waiters."""
-        return self._state(view).waiting
+        return self._load_state(view).waiting
 
     def wait(self, ctx: Context) -> Result:
         """Defers the reply to the current command until the gate opens."""
-        state = self._state(ctx)
+        state = self._load_state(ctx)
         if state.waiting >= WAITERS_MAX:
             return _OVERLOADED
-        self._line.join(ctx, U64.pack(ctx.revision))
+        self._wait_queue.join(ctx, U64.pack(ctx.revision))
         self._save(ctx, state._replace(waiting=state.waiting + 1))
         return PENDING
 
     def open(self, ctx: Context, code: int = Code.OK) -> None:
         """Answers all waiters with ``code``. Only OK comes with a result, in the format ``PASSED``."""
-        state = self._state(ctx)
+        state = self._load_state(ctx)
         if state.waiting:
             self._save(ctx, _State(ctx.revision, 0))
-            self._answer(ctx, code, state.opened, ctx.revision, 0)
+            self._answer_waiters(ctx, code, state.opened, ctx.revision, 0)
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles the gate's timer: answers the next batch of the waiters for which the gate has opened."""
-        code, after, last, number = _REST.unpack_from(payload, len(self._timer))
-        self._answer(ctx, code, after, last, number)
+        code, after, last, index = _TIMER_PAYLOAD.unpack_from(payload, len(self._timer_prefix))
+        self._answer_waiters(ctx, code, after, last, index)
 
-    def drop(self, ctx: Context, session: int) -> tuple[list[int], bool]:
+    def drop_session(self, ctx: Context, session: int) -> tuple[list[int], bool]:
         """Removes a batch of an ended session's waiters. Returns a pair: the tickets of the removed waiters
         for which the gate had not opened, and whether the session has no waiter left."""
-        entries = self._line.drop(ctx, session)
-        return self._forget(ctx, entries), len(entries) < SLICE_WAITERS
+        entries = self._wait_queue.drop_session(ctx, session)
+        return self._uncount_waiters(ctx, entries), len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes) -> int:
         """Removes a waiter. Returns its ticket, or 0 if it is not waiting at this gate."""
-        entry = self._line.withdraw(ctx, waiter)
+        entry = self._wait_queue.withdraw(ctx, waiter)
         if entry is None:
             return 0
-        self._forget(ctx, [entry])
+        self._uncount_waiters(ctx, [entry])
         return int(U64.unpack(entry.place)[0])
 
-    def _answer(self, ctx: Context, code: int, after: int, last: int, number: int) -> None:
+    def _answer_waiters(self, ctx: Context, code: int, after: int, last: int, index: int) -> None:
         """Answers a batch of the waiters with ``after < ticket <= last``, and arms a timer for the rest.
         Waiters of an earlier event may still be in the queue; they get that event's code and indexes."""
         start, end = U64.pack(after + 1), U64.pack(last + 1)
         for _ in range(SLICE_WAITERS):
-            entry = self._line.first(ctx, start, end)
+            entry = self._wait_queue.first(ctx, start, end)
             if entry is None:
-                self._save(ctx, self._state(ctx))
+                self._save(ctx, self._load_state(ctx))
                 return
-            self._line.remove(ctx, entry)
-            if ctx.alive(entry.session):
+            self._wait_queue.remove(ctx, entry)
+            if ctx.is_alive(entry.session):
                 ctx.unhold(entry.session)
-                result = entry.place + PASSED.pack(0, number)[U64.size :] if code == Code.OK else b""
+                result = entry.place + PASSED.pack(0, index)[U64.size :] if code == Code.OK else b""
                 ctx.answer(entry.waiter, (code, result))
-            number += 1
-        ctx.arm(0, self._timer + _REST.pack(code, after, last, number))
+            index += 1
+        ctx.arm(0, self._timer_prefix + _TIMER_PAYLOAD.pack(code, after, last, index))
 
-    def _forget(self, ctx: Context, entries: list[LineEntry]) -> list[int]:
+    def _uncount_waiters(self, ctx: Context, entries: list[WaitQueueEntry]) -> list[int]:
         """Subtracts removed waiters from the count, and returns the tickets of those for which the gate had
         not opened."""
-        state = self._state(ctx)
+        state = self._load_state(ctx)
         tickets = [int(U64.unpack(entry.place)[0]) for entry in entries]
         tickets = [ticket for ticket in tickets if ticket > state.opened]
         if tickets:
             self._save(ctx, state._replace(waiting=state.waiting - len(tickets)))
         return tickets
 
-    def _state(self, view: View) -> _State:
+    def _load_state(self, view: View) -> _State:
         row = view.view(self._states_table).get(b"")
         return _State() if row is None else _State(*_STATE.unpack(row))
 
     def _save(self, ctx: Context, state: _State) -> None:
         """Stores the state, or removes it if no waiter is left."""
-        if state.waiting or self._line.first(ctx, b"") is not None:
+        if state.waiting or self._wait_queue.first(ctx, b"") is not None:
             ctx.table(self._states_table).put(b"", _STATE.pack(*state))
         else:
             ctx.table(self._states_table).delete(b"")

@@ -18,16 +18,16 @@ GRACES_MAX: Final = 2
 extending an abandoned lease forever."""
 GRACE_MS_MAX: Final = 300_000
 """A grace period restarts at most this much of the time to live. That is enough for a client to connect."""
-FINDING_MS: Final = 1000
+FIND_LEADER_MS: Final = 1000
 """Added to each grace period, so that the client can find the new leader."""
 
 
-def graced_deadline_ms(ctx: Context, ttl_ms: int, deadline_ms: int, graces: int) -> int:
+def extend_deadline_ms(ctx: Context, ttl_ms: int, deadline_ms: int, graces: int) -> int:
     """Returns the new deadline of a lease whose deadline has passed, or 0 if the lease expires now.
     ``graces`` is the number of grace periods since its last renewal. Call this only in a timer."""
     if ctx.served_ms < 0 or graces >= GRACES_MAX:
         return 0
     resumed_ms = ctx.log_time_ms - ctx.served_ms
     renewed_ms = deadline_ms - ttl_ms - 1
-    graced_ms = resumed_ms + min(ttl_ms, GRACE_MS_MAX) + FINDING_MS
-    return graced_ms if resumed_ms >= renewed_ms and graced_ms > ctx.log_time_ms else 0
+    extended_ms = resumed_ms + min(ttl_ms, GRACE_MS_MAX) + FIND_LEADER_MS
+    return extended_ms if resumed_ms >= renewed_ms and extended_ms > ctx.log_time_ms else 0

@@ -22,7 +22,7 @@ WAITERS_MAX: Final = 100_000
 """A wait queue with this many waiters refuses further ones with OVERLOADED."""
 
 
-class LineEntry(NamedTuple):
+class WaitQueueEntry(NamedTuple):
     """A waiter in a wait queue."""
 
     place: bytes
@@ -41,72 +41,72 @@ class LineEntry(NamedTuple):
         return int(U64.unpack_from(self.waiter, WAITER_BYTES - U64.size)[0])
 
 
-class Line:
+class WaitQueue:
     """An ordered queue of deferred commands, stored in the tables ``first_table`` and ``first_table + 1`` of
     a partition."""
 
     __slots__ = ("_entries_table", "_places_table")
 
-    def __init__(self, first: int) -> None:
-        self._entries_table: Final = first
-        self._places_table: Final = first + 1
+    def __init__(self, first_table: int) -> None:
+        self._entries_table: Final = first_table
+        self._places_table: Final = first_table + 1
 
-    def join(self, ctx: Context, place: bytes, load: bytes = b"") -> None:
+    def join(self, ctx: Context, place: bytes, payload: bytes = b"") -> None:
         """Adds the current command to the queue at the key ``place``, which must be free, and defers its
         reply."""
         ctx.hold()
         waiter = ctx.defer()
-        ctx.table(self._entries_table).put(place, waiter + load)
+        ctx.table(self._entries_table).put(place, waiter + payload)
         ctx.table(self._places_table).put(waiter, place)
 
-    def move(self, ctx: Context, entry: LineEntry, place: bytes) -> None:
+    def move(self, ctx: Context, entry: WaitQueueEntry, place: bytes) -> None:
         """Moves a waiter to ``place``, which must be free."""
         entries = ctx.table(self._entries_table)
         entries.delete(entry.place)
         entries.put(place, entry.waiter + entry.load)
         ctx.table(self._places_table).put(entry.waiter, place)
 
-    def at(self, view: View, place: bytes) -> LineEntry | None:
+    def get_at(self, view: View, place: bytes) -> WaitQueueEntry | None:
         """Returns the waiter at ``place``, or None."""
         row = view.view(self._entries_table).get(place)
-        return None if row is None else _line_entry(place, row)
+        return None if row is None else _decode_entry(place, row)
 
-    def first(self, view: View, start: bytes, end: bytes | None = None) -> LineEntry | None:
+    def first(self, view: View, start: bytes, end: bytes | None = None) -> WaitQueueEntry | None:
         """Returns the first waiter from the place ``start`` up to but not including ``end``, or None."""
-        found = next(view.view(self._entries_table).scan(start, end), None)
-        return None if found is None else _line_entry(*found)
+        place_and_row = next(view.view(self._entries_table).scan(start, end), None)
+        return None if place_and_row is None else _decode_entry(*place_and_row)
 
-    def remove(self, ctx: Context, entry: LineEntry) -> None:
+    def remove(self, ctx: Context, entry: WaitQueueEntry) -> None:
         """Removes a waiter from the queue. Its hold on the session stays: the caller either releases the
         hold, or keeps it for the grant that the waiter receives."""
         ctx.table(self._entries_table).delete(entry.place)
         ctx.table(self._places_table).delete(entry.waiter)
 
-    def behind(self, view: View, place: bytes) -> Iterator[LineEntry]:
+    def scan_after(self, view: View, place: bytes) -> Iterator[WaitQueueEntry]:
         """Iterates in order over the waiters after ``place``, or over all waiters if it is empty."""
-        for found, row in view.view(self._entries_table).scan(place + b"\x00" if place else b""):
-            yield _line_entry(found, row)
+        for waiter_place, row in view.view(self._entries_table).scan(place + b"\x00" if place else b""):
+            yield _decode_entry(waiter_place, row)
 
-    def withdraw(self, ctx: Context, waiter: bytes) -> LineEntry | None:
+    def withdraw(self, ctx: Context, waiter: bytes) -> WaitQueueEntry | None:
         """Removes a waiter and its hold on the session. Returns the removed entry, or None if the waiter is
         not in the queue."""
         place = ctx.table(self._places_table).get(waiter)
-        entry = None if place is None else self.at(ctx, place)
+        entry = None if place is None else self.get_at(ctx, place)
         if entry is not None:
             self.remove(ctx, entry)
             ctx.unhold(entry.session)
         return entry
 
-    def drop(self, ctx: Context, session: int) -> list[LineEntry]:
+    def drop_session(self, ctx: Context, session: int) -> list[WaitQueueEntry]:
         """Removes up to ``SLICE_WAITERS`` waiters of an ended session and returns them. A shorter list means
         that none is left."""
         rows = ctx.table(self._places_table).scan(U64.pack(session), U64.pack(session + 1))
         places = [place for _, place in islice(rows, SLICE_WAITERS)]
-        entries = [entry for place in places if (entry := self.at(ctx, place)) is not None]
+        entries = [entry for place in places if (entry := self.get_at(ctx, place)) is not None]
         for entry in entries:
             self.remove(ctx, entry)
         return entries
 
 
-def _line_entry(place: bytes, row: bytes) -> LineEntry:
-    return LineEntry(place, row[:WAITER_BYTES], row[WAITER_BYTES:])
+def _decode_entry(place: bytes, row: bytes) -> WaitQueueEntry:
+    return WaitQueueEntry(place, row[:WAITER_BYTES], row[WAITER_BYTES:])

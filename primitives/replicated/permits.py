@@ -15,8 +15,8 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, PENDING, asks_page
-from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, PENDING, is_page_request
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Result, View
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.wire.operations import Boolean, Bytes, Number, Operation
@@ -25,7 +25,7 @@ from quorate.primitives.wire.records import U64
 
 SLICE_GRANTS: Final = 100
 """The maximum number of grants that one command makes, or removes for an ended session."""
-GRANTS_A_REVISION: Final = 256
+GRANTS_PER_REVISION: Final = 256
 """A token is ``revision * GRANTS_A_REVISION + index``, from the granting command's revision and the grant's
 index in that command."""
 
@@ -63,7 +63,7 @@ class PermitsState(NamedTuple):
 class Permits:
     """The permits of a partition, in its tables 0 to 4. The only timer is that of :meth:`serve`."""
 
-    __slots__ = ("_grants_table", "_limit", "_line", "_sessions_table")
+    __slots__ = ("_grants_table", "_limit", "_sessions_table", "_wait_queue")
 
     def __init__(self, limit: int) -> None:
         """``limit`` is the number of permits unless the configuration has another one."""
@@ -72,7 +72,7 @@ class Permits:
         """:data:`GRANT` → the number of permits."""
         self._sessions_table: Final = 2
         """Session → the permits of all its grants."""
-        self._line: Final = Line(3)
+        self._wait_queue: Final = WaitQueue(3)
         """The waiting requests. Each is ordered by its ticket, which is the revision of its command, and
         stores the number of permits that it wants."""
 
@@ -84,7 +84,7 @@ class Permits:
         if not state.waiting:
             if permits > state.free:
                 state = self._reclaim(ctx, state)
-            if permits <= state.free and ctx.use():
+            if permits <= state.free and ctx.begin_holder_change():
                 ctx.hold()
                 token = self._grant(ctx, ctx.session, permits, 0)
                 self._save(ctx, state._replace(taken=state.taken + permits))
@@ -93,7 +93,7 @@ class Permits:
             return CONDITION
         if state.waiting >= WAITERS_MAX:
             return _OVERLOADED
-        self._line.join(ctx, U64.pack(ctx.revision), U64.pack(permits))
+        self._wait_queue.join(ctx, U64.pack(ctx.revision), U64.pack(permits))
         self._save(ctx, state._replace(waiting=state.waiting + 1))
         return PENDING
 
@@ -113,7 +113,7 @@ class Permits:
         else:
             grants.delete(key)
             ctx.unhold(session)
-        self._count(ctx, session, -freed)
+        self._adjust_session_permits(ctx, session, -freed)
         state = self.state(ctx)
         self.serve(ctx, state._replace(taken=state.taken - freed))
         return OK
@@ -128,20 +128,20 @@ class Permits:
         """Sets the total number of permits. Existing grants stay, even if they exceed it."""
         self.serve(ctx, self.state(ctx)._replace(limit=limit))
 
-    def serve(self, ctx: Context, state: PermitsState, looks: int = SLICE_GRANTS) -> None:
+    def serve(self, ctx: Context, state: PermitsState, requests_max: int = SLICE_GRANTS) -> None:
         """Grants permits to the requests at the head of the wait queue while enough are free, and saves the
         state. It handles at most ``requests_max`` requests, and arms a timer for the rest."""
-        if not ctx.use():
+        if not ctx.begin_holder_change():
             self._save(ctx, state)
             return
-        for number in range(looks):
-            entry = self._first(ctx, state)
+        for index in range(requests_max):
+            entry = self._first_waiter(ctx, state)
             if entry is None:
                 break
-            permits, alive = int(U64.unpack(entry.load)[0]), ctx.alive(entry.session)
+            permits, alive = int(U64.unpack(entry.load)[0]), ctx.is_alive(entry.session)
             if alive and state.free < permits <= state.limit:
                 break
-            self._line.remove(ctx, entry)
+            self._wait_queue.remove(ctx, entry)
             state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
             if not alive:
                 continue
@@ -149,7 +149,7 @@ class Permits:
                 ctx.unhold(entry.session)
                 ctx.answer(entry.waiter, CONDITION)
             else:
-                token = self._grant(ctx, entry.session, permits, number)
+                token = self._grant(ctx, entry.session, permits, index)
                 state = state._replace(taken=state.taken + permits)
                 ctx.answer(entry.waiter, (Code.OK, token))
         else:
@@ -157,17 +157,17 @@ class Permits:
                 ctx.arm(0, b"")
         self._save(ctx, state)
 
-    def session_ended(self, ctx: Context, session: int) -> bool:
+    def on_session_ended(self, ctx: Context, session: int) -> bool:
         """Frees all permits of a session, and removes a batch of its grants and requests. Returns whether
         nothing is left."""
-        state = self._free(ctx, self.state(ctx), session)
+        state = self._free_session_permits(ctx, self.state(ctx), session)
         grants = ctx.table(self._grants_table)
-        found = list(islice(grants.scan(U64.pack(session), U64.pack(session + 1)), SLICE_GRANTS))
-        for key, _ in found:
+        grant_rows = list(islice(grants.scan(U64.pack(session), U64.pack(session + 1)), SLICE_GRANTS))
+        for key, _ in grant_rows:
             grants.delete(key)
-        entries = self._line.drop(ctx, session)
+        entries = self._wait_queue.drop_session(ctx, session)
         self.serve(ctx, state._replace(waiting=state.waiting - len(entries)), SLICE_GRANTS // 2)
-        return len(found) < SLICE_GRANTS and len(entries) < SLICE_WAITERS
+        return len(grant_rows) < SLICE_GRANTS and len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
         """Removes a waiting request, or releases the permits that it was granted. Does nothing if the request
@@ -175,7 +175,7 @@ class Permits:
         if granted is not None:
             if len(granted) == U64.size:
                 self.release(ctx, U64.unpack_from(waiter)[0], U64.unpack(granted)[0])
-        elif self._line.withdraw(ctx, waiter) is not None:
+        elif self._wait_queue.withdraw(ctx, waiter) is not None:
             state = self.state(ctx)
             # The next requests may want fewer permits, and fit now.
             self.serve(ctx, state._replace(waiting=state.waiting - 1))
@@ -183,9 +183,9 @@ class Permits:
 
     def would_wait(self, view: View, permits: int) -> bool:
         """Returns whether a request for this many permits would have to wait."""
-        return self.state(view).waiting > 0 or permits > self.free(view)
+        return self.state(view).waiting > 0 or permits > self.count_free(view)
 
-    def keeper(self, view: View) -> int | None:
+    def find_blocking_holder(self, view: View) -> int | None:
         """Returns the session of any grant, for which a deletion must wait, or None if there is no grant."""
         for key, _ in view.view(self._grants_table).scan():
             return int(U64.unpack_from(key)[0])
@@ -197,10 +197,10 @@ class Permits:
         number."""
         for key, row in view.view(self._grants_table).scan():
             session, token = GRANT.unpack(key)
-            if view.alive(session):
+            if view.is_alive(session):
                 yield session, False, U64.unpack(row)[0], token
-        for entry in self._line.behind(view, b""):
-            if view.alive(entry.session):
+        for entry in self._wait_queue.scan_after(view, b""):
+            if view.is_alive(entry.session):
                 yield entry.session, True, U64.unpack(entry.load)[0], entry.sequence
 
     def list_tokens(self, view: View, session: int) -> list[int]:
@@ -213,45 +213,49 @@ class Permits:
         row = view.view(0).get(b"")
         if row is not None:
             return PermitsState(*_STATE.unpack(row))
-        return PermitsState(self._first_limit(view))
+        return PermitsState(self._initial_limit(view))
 
-    def free(self, view: View) -> int:
+    def count_free(self, view: View) -> int:
         """Returns how many permits are free, those of ended sessions included."""
         state, sessions = self.state(view), view.view(self._sessions_table)
-        rows = [sessions.get(U64.pack(session)) for session in view.ended()] if state.taken else []
+        rows = (
+            [sessions.get(U64.pack(session)) for session in view.list_ended_sessions()] if state.taken else []
+        )
         return max(0, state.free + sum(int(U64.unpack(row)[0]) for row in rows if row is not None))
 
-    def page(self, view: View, args: list[Any]) -> Result:
+    def read_page(self, view: View, args: list[Any]) -> Result:
         """Answers :data:`PAGE`: the grants of live sessions, each with its permits."""
-        if not asks_page(args):
+        if not is_page_request(args):
             return BAD_ARGS
-        after, rows_max, values = args
+        after, rows_max, with_values = args
         if type(after) is not bytes or len(after) not in (0, GRANT.size):
             return BAD_ARGS
         rows = view.view(self._grants_table).scan(after + b"\x00" if after else b"")
-        found = ((key, row if values else b"") for key, row in rows if view.alive(U64.unpack_from(key)[0]))
-        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+        live_grants = (
+            (key, row if with_values else b"") for key, row in rows if view.is_alive(U64.unpack_from(key)[0])
+        )
+        return Code.OK, encode_page(live_grants, rows_max, PAGE_BYTES_MAX)
 
-    def _first_limit(self, view: View) -> int:
+    def _initial_limit(self, view: View) -> int:
         config = view.config
         return int(U64.unpack(config)[0]) if len(config) == U64.size else self._limit
 
-    def _first(self, view: View, state: PermitsState) -> LineEntry | None:
+    def _first_waiter(self, view: View, state: PermitsState) -> WaitQueueEntry | None:
         if not state.waiting:
             return None
-        entry = self._line.first(view, U64.pack(state.served))
+        entry = self._wait_queue.first(view, U64.pack(state.served))
         if entry is None:
             raise InvariantViolation(f"a line for permits lacks {state.waiting} requests that it counts")
         return entry
 
     def _grant(self, ctx: Context, session: int, permits: int, number: int) -> bytes:
         """Stores a grant and returns its token. ``number`` is the grant's index in this command."""
-        token = ctx.revision * GRANTS_A_REVISION + number
+        token = ctx.revision * GRANTS_PER_REVISION + number
         ctx.table(self._grants_table).put(GRANT.pack(session, token), U64.pack(permits))
-        self._count(ctx, session, permits)
+        self._adjust_session_permits(ctx, session, permits)
         return U64.pack(token)
 
-    def _count(self, ctx: Context, session: int, change: int) -> None:
+    def _adjust_session_permits(self, ctx: Context, session: int, change: int) -> None:
         """Changes the number of permits that a session has."""
         sessions, key = ctx.table(self._sessions_table), U64.pack(session)
         row = sessions.get(key)
@@ -261,7 +265,7 @@ class Permits:
         else:
             sessions.delete(key)
 
-    def _free(self, ctx: Context, state: PermitsState, session: int) -> PermitsState:
+    def _free_session_permits(self, ctx: Context, state: PermitsState, session: int) -> PermitsState:
         """Frees all permits of an ended session."""
         sessions, key = ctx.table(self._sessions_table), U64.pack(session)
         row = sessions.get(key)
@@ -273,19 +277,19 @@ class Permits:
     def _reclaim(self, ctx: Context, state: PermitsState) -> PermitsState:
         """Frees the permits of sessions that have ended, for at most ``SLICE_GRANTS`` sessions. Returns the
         new state."""
-        before, freed = state, 0
-        for session in ctx.ended() if state.taken else []:
-            after = self._free(ctx, state, session)
-            freed += after is not state
-            state = after
-            if freed == SLICE_GRANTS:
+        initial_state, freed_sessions = state, 0
+        for session in ctx.list_ended_sessions() if state.taken else []:
+            new_state = self._free_session_permits(ctx, state, session)
+            freed_sessions += new_state is not state
+            state = new_state
+            if freed_sessions == SLICE_GRANTS:
                 break
-        if state is not before:
+        if state is not initial_state:
             self._save(ctx, state)
         return state
 
     def _save(self, ctx: Context, state: PermitsState) -> None:
-        if state.taken or state.waiting or state.limit != self._first_limit(ctx):
+        if state.taken or state.waiting or state.limit != self._initial_limit(ctx):
             ctx.table(0).put(b"", _STATE.pack(*state))
         else:
             ctx.table(0).delete(b"")

@@ -32,8 +32,8 @@ ENTRIES: Final = 1
 """The table of current entries. It maps a key to the event id (10 bytes) and the head, whose format the type
 defines."""
 VERSIONS: Final = 2
-"""The table of previous versions. A row's key is the escaped key (see :func:`_place`) and the version's
-revision. Its value is the revision at which the version ended (8 bytes), then the row as it was in
+"""The table of previous versions. A row's key is the escaped key (see :func:`_encode_key_prefix`) and the
+version's revision. Its value is the revision at which the version ended (8 bytes), then the row as it was in
 ``ENTRIES``."""
 ENDED: Final = 3
 """The table that indexes versions by their end, for compaction. A row's key is the revision at which a
@@ -55,13 +55,13 @@ REMOVALS_MAX: Final = 16
 """The maximum number of removals (range tombstones) that may wait for their cleanup at the same time."""
 SLICE_ROWS: Final = 100
 """The maximum number of entries or versions that one cleanup command removes."""
-PASSED_MAX: Final = 2000
+SCANNED_MAX: Final = 2000
 """The maximum number of entries that one cleanup command scans."""
 MARK_ROWS: Final = 500
 MARKS_MAX: Final = 10
 """A query ends early after it has skipped about ``MARKS_MAX * MARK_ROWS`` rows that are invisible at its
 revision."""
-VERSIONS_PASSED_MAX: Final = 16
+VERSIONS_SCANNED_MAX: Final = 16
 """If a key has more versions than this, a listing seeks to the right one instead of scanning them all."""
 EVENT_ID_BYTES: Final = 10
 
@@ -75,19 +75,19 @@ _REMOVALS: Final = b"removals"
 first."""
 _REMOVAL: Final = struct.Struct(">10sHH")
 """A removal's event id, and the lengths of its start and end, which follow."""
-_KEEP: Final = b"keep"
+_RETENTION: Final = b"keep"
 """The key of the ``META`` row with the retention period of versions, in ms."""
-_MARKING: Final = b"marking"
+_MARK_ARMED: Final = b"marking"
 """The key of a ``META`` row that exists while the timer for the next row of ``MARKS`` is armed."""
 _MARKS_PER_PERIOD: Final = 8
 """The number of marks in one retention period."""
 _MARK_MS_MIN: Final = 1000
 _NO_LEASE: Final = bytes(8)
-_BEHIND_VERSIONS: Final = b"\xff" * 9
+_AFTER_VERSIONS: Final = b"\xff" * 9
 """A suffix for an escaped key. The result sorts after all versions of that key, and before the next key."""
-_COMPACT: Final = b"\x00"
-_REMOVE: Final = b"\x01"
-_MARK: Final = b"\x02"
+_COMPACT_TIMER: Final = b"\x00"
+_REMOVE_TIMER: Final = b"\x01"
+_MARK_TIMER: Final = b"\x02"
 
 Row = tuple[bytes, bytes]
 """A key, and an entry's row."""
@@ -98,15 +98,15 @@ class Busy(Exception):
     their cleanup."""
 
 
-class Passing:
+class ScanBudget:
     """The budget of rows that a command may still scan."""
 
     __slots__ = ("left",)
 
-    def __init__(self, left: int) -> None:
-        self.left = left
+    def __init__(self, rows_left: int) -> None:
+        self.left = rows_left
 
-    def one(self) -> None:
+    def count_row(self) -> None:
         """Counts one scanned row. Raises :class:`Busy` if the budget is exceeded."""
         self.left -= 1
         if self.left < 0:
@@ -125,7 +125,7 @@ class _Removal(NamedTuple):
 # --- Reading ----------------------------------------------------------------------------------------------
 
 
-def compacted(view: View) -> int:
+def compacted_revision(view: View) -> int:
     """Returns the oldest revision that can be read, or 0 if nothing is compacted."""
     return int(U64.unpack(view.view(META).get(_COMPACTED) or bytes(8))[0])
 
@@ -139,21 +139,21 @@ def add_lost(row: bytes, last: int, first: int) -> bytes:
     return row + U64.pack(last) + U64.pack(first)
 
 
-def lost(row: bytes, revision: int) -> int | None:
+def find_lost_gap(row: bytes, revision: int) -> int | None:
     """Looks up ``revision`` in the row ``LOST``. Returns the last surviving revision before its gap, or None
     if it was not lost."""
-    for at in range(0, len(row), 16):
-        last = int(U64.unpack_from(row, at)[0])
-        if last < revision < U64.unpack_from(row, at + 8)[0]:
-            return last
+    for offset in range(0, len(row), 16):
+        last_surviving = int(U64.unpack_from(row, offset)[0])
+        if last_surviving < revision < U64.unpack_from(row, offset + 8)[0]:
+            return last_surviving
     return None
 
 
-def lost_text(revision: int, last: int) -> str:
+def format_lost_error(revision: int, last_surviving: int) -> str:
     """Returns the error message for a revision that was lost."""
     return (
         f"revision {revision} was lost when the cluster was restored from a backup, or recovered: what is"
-        f" left ended at {last}; read everything anew"
+        f" left ended at {last_surviving}; read everything anew"
     )
 
 
@@ -167,17 +167,17 @@ def lease_of(row: bytes) -> bytes:
     return row[-8:]
 
 
-def content(view: View, row: bytes) -> bytes:
+def read_content(view: View, row: bytes) -> bytes:
     """Reads the entry's head and value from the event that set it."""
-    found = view.event(row[:EVENT_ID_BYTES])
-    if found is None:
+    event_value = view.get_event_value(row[:EVENT_ID_BYTES])
+    if event_value is None:
         raise InvariantViolation("an entry without the event that set it")
-    return found
+    return event_value
 
 
 def value_of(view: View, row: bytes) -> bytes:
     """Returns the entry's value, without the head."""
-    return content(view, row)[len(row) - EVENT_ID_BYTES :]
+    return read_content(view, row)[len(row) - EVENT_ID_BYTES :]
 
 
 def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
@@ -185,133 +185,135 @@ def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
     entry did not exist then."""
     row = view.view(ENTRIES).get(key)
     if row is not None and (not revision or revision_of(row) <= revision):
-        return row if _holds(_removals(view), key, row, revision) else None
-    return _version(view, _place(key), revision) if revision else None
+        return row if _survives_removals(_load_removals(view), key, row, revision) else None
+    return _find_version(view, _encode_key_prefix(key), revision) if revision else None
 
 
-def between(
+def scan_range(
     view: View,
     start: bytes,
     end: bytes,
     revision: int = 0,
     *,
     reverse: bool = False,
-    passing: Passing | None = None,
+    passing: ScanBudget | None = None,
 ) -> Iterator[Row]:
     """Iterates over the entries with ``start <= key < end`` at ``revision`` (0 for the current state), in
     order or reversed. An empty ``end`` means no upper bound. Without the scan budget ``passing``, it also
-    yields a key with an empty row after every ``MARK_ROWS`` skipped rows, so that :class:`Bounded` can stop
-    there."""
-    now = _held(view, start, end, revision, reverse, passing)
+    yields a key with an empty row after every ``MARK_ROWS`` skipped rows, so that :class:`BoundedScan` can
+    stop there."""
+    current_rows = _scan_entries(view, start, end, revision, reverse, passing)
     if not revision:
-        return now
-    former = _former(view, start, end, revision, reverse, passing)
-    return merge(now, former, key=itemgetter(0), reverse=reverse)
+        return current_rows
+    previous_rows = _scan_versions(view, start, end, revision, reverse, passing)
+    return merge(current_rows, previous_rows, key=itemgetter(0), reverse=reverse)
 
 
-class Bounded:
-    """Wraps the iterator of :func:`between`, and ends it early if it skips too many rows."""
+class BoundedScan:
+    """Wraps the iterator of :func:`scan_range`, and ends it early if it skips too many rows."""
 
-    __slots__ = ("_rows", "reached")
+    __slots__ = ("_rows", "stopped_at_key")
 
     def __init__(self, rows: Iterator[Row]) -> None:
         self._rows: Final = rows
-        self.reached = b""
+        self.stopped_at_key = b""
         """The last key that was scanned, if the iteration ended early; otherwise empty."""
 
     def rows(self) -> Iterator[Row]:
-        """Iterates over the entries, and sets ``reached`` if it ends early."""
-        left = MARKS_MAX
-        last = b""
+        """Iterates over the entries, and sets ``stopped_at_key`` if it ends early."""
+        markers_left = MARKS_MAX
+        stop_key = b""
         for key, row in self._rows:
             # Stop only at the next key: both ENTRIES and VERSIONS may have a row for this one.
-            if last and key != last:
-                self.reached = last
+            if stop_key and key != stop_key:
+                self.stopped_at_key = stop_key
                 return
             if row:
                 yield key, row
                 continue
-            left -= 1
-            if left <= 0:
-                last = key
+            markers_left -= 1
+            if markers_left <= 0:
+                stop_key = key
 
 
-def _held(
-    view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None
+def _scan_entries(
+    view: View, start: bytes, end: bytes, revision: int, reverse: bool, budget: ScanBudget | None
 ) -> Iterator[Row]:
     """Iterates over the rows of ``ENTRIES`` that are visible at ``revision``."""
-    removals = _removals(view)
-    passed = 0
+    removals = _load_removals(view)
+    skipped = 0
     for key, row in view.view(ENTRIES).scan(start, end or None, reverse=reverse):
-        if passing is not None:
-            passing.one()
-        if (not revision or revision_of(row) <= revision) and _holds(removals, key, row, revision):
+        if budget is not None:
+            budget.count_row()
+        if (not revision or revision_of(row) <= revision) and _survives_removals(
+            removals, key, row, revision
+        ):
             yield key, row
-        elif passing is None:
-            passed += 1
-            if passed % MARK_ROWS == 0:
+        elif budget is None:
+            skipped += 1
+            if skipped % MARK_ROWS == 0:
                 yield key, b""
 
 
-def _former(
-    view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None = None
+def _scan_versions(
+    view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: ScanBudget | None = None
 ) -> Iterator[Row]:
     """Iterates over the rows of ``VERSIONS`` that are visible at ``revision``."""
-    first, last = _escaped(start), _escaped(end) if end else None
-    passed = 0
-    while last is None or first < last:
-        place = b""
+    scan_start, scan_end = _escape(start), _escape(end) if end else None
+    skipped = 0
+    while scan_end is None or scan_start < scan_end:
+        key_prefix = b""
         count = 0
         is_found = False
-        for at, version in view.view(VERSIONS).scan(first, last, reverse=reverse):
+        for version_key, version in view.view(VERSIONS).scan(scan_start, scan_end, reverse=reverse):
             if passing is not None:
-                passing.one()
-            if at[:-8] != place:
-                place, count, is_found = at[:-8], 0, False
+                passing.count_row()
+            if version_key[:-8] != key_prefix:
+                key_prefix, count, is_found = version_key[:-8], 0, False
             count += 1
-            if count > VERSIONS_PASSED_MAX:
+            if count > VERSIONS_SCANNED_MAX:
                 break
             if not is_found and revision_of(version[8:]) <= revision < revision_of(version):
                 is_found = True
-                yield _key_at(place), version[8:]
+                yield _decode_key_prefix(key_prefix), version[8:]
                 continue
-            passed += 1
-            if passing is None and passed % MARK_ROWS == 0:
-                yield _key_at(place), b""
+            skipped += 1
+            if passing is None and skipped % MARK_ROWS == 0:
+                yield _decode_key_prefix(key_prefix), b""
         else:
             return
         # The key has many versions, so seek to the right one and skip the others.
-        held = None if is_found else _version(view, place, revision)
-        if held is not None:
-            yield _key_at(place), held
+        visible_row = None if is_found else _find_version(view, key_prefix, revision)
+        if visible_row is not None:
+            yield _decode_key_prefix(key_prefix), visible_row
         if reverse:
-            last = place
+            scan_end = key_prefix
         else:
-            first = place + _BEHIND_VERSIONS
+            scan_start = key_prefix + _AFTER_VERSIONS
 
 
-def _version(view: View, place: bytes, revision: int) -> bytes | None:
-    """Returns the version of a key that is visible at ``revision``, from ``VERSIONS``, or None. ``place`` is
-    the escaped key, from :func:`_place`."""
-    for _, version in view.view(VERSIONS).scan(place, place + U64.pack(revision + 1), reverse=True):
+def _find_version(view: View, key_prefix: bytes, revision: int) -> bytes | None:
+    """Returns the version of a key that is visible at ``revision``, from ``VERSIONS``, or None.
+    ``key_prefix`` is the escaped key, from :func:`_encode_key_prefix`."""
+    for _, version in view.view(VERSIONS).scan(key_prefix, key_prefix + U64.pack(revision + 1), reverse=True):
         return version[8:] if revision < revision_of(version) else None
     return None
 
 
-def _key_at(place: bytes) -> bytes:
-    return place[:-2].replace(b"\x00\xff", b"\x00")
+def _decode_key_prefix(key_prefix: bytes) -> bytes:
+    return key_prefix[:-2].replace(b"\x00\xff", b"\x00")
 
 
-def _escaped(key: bytes) -> bytes:
+def _escape(key: bytes) -> bytes:
     return key.replace(b"\x00", b"\x00\xff")
 
 
-def _place(key: bytes) -> bytes:
+def _encode_key_prefix(key: bytes) -> bytes:
     """Escapes and terminates a key, so that a revision can be appended without changing the order of keys."""
-    return _escaped(key) + b"\x00\x00"
+    return _escape(key) + b"\x00\x00"
 
 
-def _removals(view: View) -> list[_Removal]:
+def _load_removals(view: View) -> list[_Removal]:
     """Returns the range deletions whose rows are not cleaned up yet, oldest first."""
     row = view.view(META).get(_REMOVALS)
     return [] if row is None else _decode_removals(row)
@@ -322,13 +324,13 @@ def _decode_removals(row: bytes) -> list[_Removal]:
     """Decodes the row ``_REMOVALS``. The list is cached, since each step of a transaction needs it: do not
     change it."""
     removals: list[_Removal] = []
-    at = 0
-    while at < len(row):
-        event_id, start_bytes, end_bytes = _REMOVAL.unpack_from(row, at)
-        at += _REMOVAL.size
-        middle, after = at + start_bytes, at + start_bytes + end_bytes
-        removals.append(_Removal(event_id, row[at:middle], row[middle:after]))
-        at = after
+    offset = 0
+    while offset < len(row):
+        event_id, start_bytes, end_bytes = _REMOVAL.unpack_from(row, offset)
+        offset += _REMOVAL.size
+        end_offset, next_offset = offset + start_bytes, offset + start_bytes + end_bytes
+        removals.append(_Removal(event_id, row[offset:end_offset], row[end_offset:next_offset]))
+        offset = next_offset
     return removals
 
 
@@ -342,7 +344,7 @@ def _set_removals(ctx: Context, removals: list[_Removal]) -> None:
     ctx.table(META).put(_REMOVALS, b"".join(parts))
 
 
-def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
+def _find_removal_revision(removals: list[_Removal], key: bytes, row: bytes) -> int:
     """Returns the revision of the first removal that covers the entry, or 0 if none does."""
     for removal in removals:
         if (
@@ -354,20 +356,20 @@ def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
     return 0
 
 
-def _holds(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
+def _survives_removals(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
     """Returns whether the entry still exists at ``revision`` (0 for the current state) despite ``removals``,
     the range tombstones."""
     if not removals:
         return True
-    ended = _ended(removals, key, row)
-    return not ended or 0 < revision < ended
+    removed_revision = _find_removal_revision(removals, key, row)
+    return not removed_revision or 0 < revision < removed_revision
 
 
-def read_range(data: bytes) -> tuple[bytes, bytes]:
+def decode_range(data: bytes) -> tuple[bytes, bytes]:
     """Decodes the start and the end of a range from a ``RANGE_REMOVED`` event. ``data`` is the event's value
     after the head."""
-    middle = U32.size + U32.unpack_from(data)[0]
-    return data[U32.size : middle], data[middle:]
+    end_offset = U32.size + U32.unpack_from(data)[0]
+    return data[U32.size : end_offset], data[end_offset:]
 
 
 # --- Changing ---------------------------------------------------------------------------------------------
@@ -377,11 +379,11 @@ def put(
     ctx: Context, key: bytes, row: bytes | None, head: bytes, value: bytes, kind: int = EventKind.PUT
 ) -> None:
     """Sets an entry and emits an event of ``kind``. ``row`` is the entry's previous row, from
-    :func:`claim`."""
+    :func:`load_for_update`."""
     previous = b"" if row is None else row[:EVENT_ID_BYTES]
     event_id = ctx.emit(kind, key, head + value, previous=previous, kept=True)
     if row is not None:
-        _end(ctx, key, row, ctx.revision, is_replaced=True)
+        _archive_row(ctx, key, row, ctx.revision, is_replaced=True)
     lease = lease_of(head)
     if lease != _NO_LEASE:
         ctx.table(ATTACHED).put(lease + key, b"")
@@ -391,68 +393,70 @@ def put(
 def delete(ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, head: bytes = b"") -> None:
     """Removes an existing entry and emits an event of ``kind``, with ``head`` as its value."""
     ctx.emit(kind, key, head, previous=row[:EVENT_ID_BYTES])
-    _end(ctx, key, row, ctx.revision, is_replaced=True)
+    _archive_row(ctx, key, row, ctx.revision, is_replaced=True)
     ctx.table(ENTRIES).delete(key)
 
 
-def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, head: bytes) -> bool:
+def delete_between(ctx: Context, start: bytes, end: bytes, budget: ScanBudget, head: bytes) -> bool:
     """Deletes the entries with ``start <= key < end``, and returns whether there were any. If there are more
     than ``SINGLE_REMOVALS_MAX``, it stores a removal (a range tombstone), whose event gets ``head``. Raises
     :class:`Busy`."""
-    few = list(islice(between(ctx, start, end, passing=passing), SINGLE_REMOVALS_MAX + 1))
-    if len(few) <= SINGLE_REMOVALS_MAX:
-        for key, row in few:
+    first_rows = list(islice(scan_range(ctx, start, end, passing=budget), SINGLE_REMOVALS_MAX + 1))
+    if len(first_rows) <= SINGLE_REMOVALS_MAX:
+        for key, row in first_rows:
             delete(ctx, key, row)
-        return bool(few)
+        return bool(first_rows)
     delete_at_once(ctx, start, end, head)
     return True
 
 
-def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: int = REMOVALS_MAX) -> None:
+def delete_at_once(
+    ctx: Context, start: bytes, end: bytes, head: bytes, removals_max: int = REMOVALS_MAX
+) -> None:
     """Removes all entries with ``start <= key < end`` in one step, by storing a removal (a range tombstone).
-    An empty ``end`` means no upper bound. Raises :class:`Busy` if ``most`` removals are still being cleaned
-    up."""
-    removals = _removals(ctx)
-    if len(removals) >= most:
+    An empty ``end`` means no upper bound. Raises :class:`Busy` if ``removals_max`` removals are still being
+    cleaned up."""
+    removals = _load_removals(ctx)
+    if len(removals) >= removals_max:
         raise Busy
     event_id = ctx.emit(RANGE_REMOVED, b"", head + U32.pack(len(start)) + start + end)
     _set_removals(ctx, [*removals, _Removal(event_id, start, end)])
-    ctx.arm(0, _REMOVE + event_id)
+    ctx.arm(0, _REMOVE_TIMER + event_id)
 
 
-def cleaning(view: View) -> int:
+def count_pending_removals(view: View) -> int:
     """Returns the number of removals (range tombstones) whose rows are not cleaned up yet."""
-    return len(_removals(view))
+    return len(_load_removals(view))
 
 
-def claim(ctx: Context, key: bytes) -> bytes | None:
+def load_for_update(ctx: Context, key: bytes) -> bytes | None:
     """Returns the row of an entry that a command will change, or None. If a removal (a range tombstone)
     covers the row, this cleans the row up and returns None."""
     row = ctx.table(ENTRIES).get(key)
     if row is not None:
-        ended = _ended(_removals(ctx), key, row)
-        if ended:
-            _end(ctx, key, row, ended, is_replaced=False)
+        removed_revision = _find_removal_revision(_load_removals(ctx), key, row)
+        if removed_revision:
+            _archive_row(ctx, key, row, removed_revision, is_replaced=False)
             ctx.table(ENTRIES).delete(key)
             return None
     return row
 
 
-def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
+def _archive_row(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
     """Moves the row of an entry that ended at ``revision`` to ``VERSIONS``, unless no client can read it any
     more. The caller deletes or overwrites it in ``ENTRIES``. ``is_replaced`` means that an event names the
     value as ``previous``, so that the history releases the value."""
     lease = lease_of(row)
     if lease != _NO_LEASE:
         ctx.table(ATTACHED).delete(lease + key)
-    if revision <= compacted(ctx) or revision_of(row) == revision:
+    if revision <= compacted_revision(ctx) or revision_of(row) == revision:
         if not is_replaced:
             ctx.release(row[:EVENT_ID_BYTES])
         return
-    at = _place(key) + row[:8]
-    ctx.table(VERSIONS).put(at, U64.pack(revision) + row)
-    ctx.table(ENDED).put(U64.pack(revision) + at, b"" if is_replaced else b"\x01")
-    if ctx.table(META).get(_KEEP) is not None and ctx.table(META).get(_MARKING) is None:
+    version_key = _encode_key_prefix(key) + row[:8]
+    ctx.table(VERSIONS).put(version_key, U64.pack(revision) + row)
+    ctx.table(ENDED).put(U64.pack(revision) + version_key, b"" if is_replaced else b"\x01")
+    if ctx.table(META).get(_RETENTION) is not None and ctx.table(META).get(_MARK_ARMED) is None:
         _arm_mark(ctx)
 
 
@@ -462,98 +466,98 @@ def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bo
 def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
     """Removes, in batches, the versions that ended by ``revision`` and the events up to it. With
     ``keeps_events``, the events of that revision itself stay, without the values that they replaced."""
-    if revision > compacted(ctx):
+    if revision > compacted_revision(ctx):
         ctx.table(META).put(_COMPACTED, U64.pack(revision))
-        ctx.forget(revision, keeps_last=keeps_events)
-        ctx.arm(0, _COMPACT)
+        ctx.trim_history(revision, keeps_last=keeps_events)
+        ctx.arm(0, _COMPACT_TIMER)
 
 
-def keep(ctx: Context, keep_ms: int) -> None:
+def set_retention(ctx: Context, keep_ms: int) -> None:
     """Sets the retention period: versions older than ``keep_ms`` are compacted automatically. 0 turns that
     off."""
     meta = ctx.table(META)
     if not keep_ms:
-        meta.delete(_KEEP)
+        meta.delete(_RETENTION)
         return
-    meta.put(_KEEP, U64.pack(keep_ms))
-    if meta.get(_MARKING) is None:
+    meta.put(_RETENTION, U64.pack(keep_ms))
+    if meta.get(_MARK_ARMED) is None:
         _arm_mark(ctx)
 
 
-def kept_ms(view: View) -> int:
+def retention_ms(view: View) -> int:
     """Returns the retention period in ms, or 0 if versions stay until a client compacts them."""
-    return int(U64.unpack(view.view(META).get(_KEEP) or bytes(8))[0])
+    return int(U64.unpack(view.view(META).get(_RETENTION) or bytes(8))[0])
 
 
 def _arm_mark(ctx: Context) -> None:
-    ctx.table(META).put(_MARKING, b"")
-    ctx.arm(ctx.effect_ms + max(_MARK_MS_MIN, kept_ms(ctx) // _MARKS_PER_PERIOD), _MARK)
+    ctx.table(META).put(_MARK_ARMED, b"")
+    ctx.arm(ctx.effect_ms + max(_MARK_MS_MIN, retention_ms(ctx) // _MARKS_PER_PERIOD), _MARK_TIMER)
 
 
-def _mark(ctx: Context) -> None:
+def _on_mark_timer(ctx: Context) -> None:
     """Records the current log time and revision in ``MARKS``, and compacts up to the newest mark that is
     older than the retention period. Arms its timer again while uncompacted versions remain."""
-    ctx.table(META).delete(_MARKING)
-    keep_ms, marks = kept_ms(ctx), ctx.table(MARKS)
+    ctx.table(META).delete(_MARK_ARMED)
+    keep_ms, marks = retention_ms(ctx), ctx.table(MARKS)
     marks.put(U64.pack(ctx.log_time_ms), U64.pack(ctx.revision))
-    last = ctx.log_time_ms - keep_ms if keep_ms else ctx.log_time_ms
-    for at, revision in list(marks.scan(b"", U64.pack(max(0, last) + 1))):
-        marks.delete(at)
+    cutoff_ms = ctx.log_time_ms - keep_ms if keep_ms else ctx.log_time_ms
+    for mark_key, revision in list(marks.scan(b"", U64.pack(max(0, cutoff_ms) + 1))):
+        marks.delete(mark_key)
         if keep_ms:
             compact(ctx, U64.unpack(revision)[0])
-    if keep_ms and next(ctx.table(ENDED).scan(U64.pack(compacted(ctx) + 1)), None) is not None:
+    if keep_ms and next(ctx.table(ENDED).scan(U64.pack(compacted_revision(ctx) + 1)), None) is not None:
         _arm_mark(ctx)
 
 
-def timer(ctx: Context, payload: bytes) -> bool:
+def on_timer(ctx: Context, payload: bytes) -> bool:
     """Handles a timer that this module armed. Returns False for any other timer."""
     kind = payload[:1]
-    if kind == _COMPACT:
+    if kind == _COMPACT_TIMER:
         _remove_versions(ctx)
-    elif kind == _REMOVE:
+    elif kind == _REMOVE_TIMER:
         _remove_range(ctx, payload[1:])
-    elif kind == _MARK:
-        _mark(ctx)
+    elif kind == _MARK_TIMER:
+        _on_mark_timer(ctx)
     else:
         return False
     return True
 
 
 def _remove_versions(ctx: Context) -> None:
-    ended, versions = ctx.table(ENDED), ctx.table(VERSIONS)
-    rows = list(islice(ended.scan(b"", U64.pack(compacted(ctx) + 1)), SLICE_ROWS))
-    for at, is_left in rows:
-        if is_left:
-            version = versions.get(at[8:])
+    ended_index, versions = ctx.table(ENDED), ctx.table(VERSIONS)
+    rows = list(islice(ended_index.scan(b"", U64.pack(compacted_revision(ctx) + 1)), SLICE_ROWS))
+    for index_key, must_release in rows:
+        if must_release:
+            version = versions.get(index_key[8:])
             if version is None:
                 raise InvariantViolation("a version that ended is not there")
             ctx.release(version[8 : 8 + EVENT_ID_BYTES])
-        versions.delete(at[8:])
-        ended.delete(at)
+        versions.delete(index_key[8:])
+        ended_index.delete(index_key)
     if len(rows) == SLICE_ROWS:
-        ctx.arm(0, _COMPACT)
+        ctx.arm(0, _COMPACT_TIMER)
 
 
 def _remove_range(ctx: Context, event_id: bytes) -> None:
     """Cleans up a batch of the rows that a removal (a range tombstone) covers, and drops the removal once no
     row is left."""
-    removals = _removals(ctx)
-    found: list[tuple[bytes, bytes, int]] = []
-    left: list[_Removal] = []
+    removals = _load_removals(ctx)
+    covered_rows: list[tuple[bytes, bytes, int]] = []
+    remaining_removals: list[_Removal] = []
     for removal in removals:
         if removal.event_id != event_id:
-            left.append(removal)
+            remaining_removals.append(removal)
             continue
         rows = ctx.table(ENTRIES).scan(removal.start, removal.end or None)
-        for passed, (key, row) in enumerate(rows, 1):
-            ended = _ended(removals, key, row)
-            if ended:
-                found.append((key, row, ended))
-            if len(found) == SLICE_ROWS or passed == PASSED_MAX:
-                left.append(removal._replace(start=key + b"\x00"))
-                ctx.arm(0, _REMOVE + event_id)
+        for scanned, (key, row) in enumerate(rows, 1):
+            removed_revision = _find_removal_revision(removals, key, row)
+            if removed_revision:
+                covered_rows.append((key, row, removed_revision))
+            if len(covered_rows) == SLICE_ROWS or scanned == SCANNED_MAX:
+                remaining_removals.append(removal._replace(start=key + b"\x00"))
+                ctx.arm(0, _REMOVE_TIMER + event_id)
                 break
-    for key, row, ended in found:
-        _end(ctx, key, row, ended, is_replaced=False)
+    for key, row, removed_revision in covered_rows:
+        _archive_row(ctx, key, row, removed_revision, is_replaced=False)
         ctx.table(ENTRIES).delete(key)
-    _set_removals(ctx, left)
+    _set_removals(ctx, remaining_removals)

@@ -1,7 +1,8 @@
 """All of the client's code that relies on undocumented behaviour of CPython, trio and anyio.
 
 Most such uses are optional *refinements*. A ``with`` statement in a function or coroutine needs none. Ask
-``checks.works`` before you call into a refinement, and provide a fallback that needs only documented APIs.
+``checks.passes_check`` before you call into a refinement, and provide a fallback that needs only documented
+APIs.
 
 - ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement is calling
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio

@@ -2,8 +2,8 @@
 client uses it.
 
 A ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code that has a
-fallback for the refinement asks :func:`works`. Code without a fallback lets the error propagate, so that the
-block is not entered.
+fallback for the refinement asks :func:`passes_check`. Code without a fallback lets the error propagate, so
+that the block is not entered.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ import anyio
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.runtime import cancelling, frames, interrupting, swallowing
 
-SWITCH: Final = "QUORATE_REFINEMENTS"
+REFINEMENTS_VARIABLE: Final = "QUORATE_REFINEMENTS"
 """If this environment variable is ``off``, every check fails, and nothing is logged."""
 
 _IN_A_COROUTINE: Final = "write `async with` directly in a coroutine"
 _failures: Final[dict[Callable[[], None], str]] = {}
-_logs: Final[list[Callable[[str], None]]] = []
+_warn_callbacks: Final[list[Callable[[str], None]]] = []
 
 
 class UnsupportedRuntime(QuorateError):
@@ -38,23 +38,23 @@ class UnsupportedRuntime(QuorateError):
 
 
 def log_failed_checks(warn: Callable[[str], None]) -> None:
-    """Registers ``warn`` as a function with which :func:`works` logs failed checks. This package does no
-    output itself."""
-    _logs.append(warn)
+    """Registers ``warn`` as a function with which :func:`passes_check` logs failed checks. This package does
+    no output itself."""
+    _warn_callbacks.append(warn)
 
 
 @cache
-def works(check: Callable[[], None]) -> bool:
+def passes_check(check: Callable[[], None]) -> bool:
     """Returns whether ``check`` passes, so that the feature which it tests can be used. Logs a failure
     once."""
-    if _are_off():
+    if _are_refinements_off():
         return False
     try:
         check()
     except UnsupportedRuntime as error:
         text = str(error)
         if _failures.setdefault(check, text) is text:  # Several threads may have checked at once.
-            for warn in _logs:
+            for warn in _warn_callbacks:
                 warn(text)
         return False
     return True
@@ -64,22 +64,22 @@ def works(check: Callable[[], None]) -> bool:
 def check_frames() -> None:
     """Checks that bytecode can distinguish a ``with`` statement from an explicit call of its methods. Raises
     UnsupportedRuntime if not."""
-    what = "tell which of a handle's blocks a call of `__exit__` or `__aexit__` by hand leaves"
-    _check(_statements_are_understood, what, "enter the grant instead of the handle")
+    capability = "tell which of a handle's blocks a call of `__exit__` or `__aexit__` by hand leaves"
+    _check(_can_detect_statements, capability, "enter the grant instead of the handle")
 
 
 def check_stacks() -> None:
     """Checks that an exit stack can be identified by its private list of callbacks. Raises UnsupportedRuntime
     if not."""
-    what = "tell which of a handle's blocks an exit stack leaves after `pop_all`"
-    _check(_stacks_are_followed, what, "enter the grant instead of the handle")
+    capability = "tell which of a handle's blocks an exit stack leaves after `pop_all`"
+    _check(_can_follow_stacks, capability, "enter the grant instead of the handle")
 
 
 @cache
 def check_generators() -> None:
     """Checks that bytecode and the garbage collector show which task waits in an async generator. Raises
     UnsupportedRuntime if not."""
-    _check(_generators_are_understood, "cancel a block in an async generator", _IN_A_COROUTINE)
+    _check(_can_inspect_generators, "cancel a block in an async generator", _IN_A_COROUTINE)
 
 
 def check_trio() -> None:
@@ -95,19 +95,19 @@ def check_anyio() -> None:
 
 @cache
 def _check_cancelling(trio: Any) -> None:
-    what = "cancel a block that is in a generator, on an exit stack or entered by hand"
+    capability = "cancel a block that is in a generator, on an exit stack or entered by hand"
     if trio is None:
-        what += ", nor respect anyio's shields in other blocks"
-        _check(_scopes_of_anyio_are_found, what, _IN_A_COROUTINE, "anyio")
+        capability += ", nor respect anyio's shields in other blocks"
+        _check(_can_find_anyio_scopes, capability, _IN_A_COROUTINE, "anyio")
     else:
-        _check(lambda: _trio_is_cancelled(trio), what, _IN_A_COROUTINE, "trio")
+        _check(lambda: _can_cancel_on_trio(trio), capability, _IN_A_COROUTINE, "trio")
 
 
 def check_swallowing() -> None:
     """Checks that private fields and the garbage collector reveal a swallowed cancellation. Call it in an
     asyncio task."""
     _check(
-        lambda: _cleanups_are_seen() and _groups_are_seen() and _fields_exist(),
+        lambda: _can_detect_cleanups() and _can_detect_task_groups() and _fields_exist(),
         "repeat a cancellation that a task group or `wait_for` drops, until one session timeout later",
         "check `grant.lost` after them",
         "anyio",
@@ -117,101 +117,103 @@ def check_swallowing() -> None:
 def check_wait_for() -> None:
     """Checks that, on Python 3.11, private callbacks show which task waits in ``wait_for``. Call it under
     asyncio."""
-    _check(_wait_for_is_followed, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
+    _check(_can_follow_wait_for, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
 
 
 def check_interrupts() -> None:
     """Checks that a finalizer can detect the end of a ``with`` statement. Raises UnsupportedRuntime if
     not."""
-    what = "release a grant if a signal's handler raises just as its `with` block ends"
-    _check(_ends_are_noticed, what, "close the client after such an error")
+    capability = "release a grant if a signal's handler raises just as its `with` block ends"
+    _check(_can_detect_block_end, capability, "close the client after such an error")
 
 
 def check_futures() -> None:
     """Checks that the stack can show whether a signal handler has interrupted a future's code. Raises
     UnsupportedRuntime if not."""
-    what = "detect the deadlock of a signal's handler that has interrupted a future"
-    _check(lambda: hasattr(Future, "_invoke_callbacks"), what, "make no calls in handlers")
+    capability = "detect the deadlock of a signal's handler that has interrupted a future"
+    _check(lambda: hasattr(Future, "_invoke_callbacks"), capability, "make no calls in handlers")
 
 
-def _are_off() -> bool:
-    return os.environ.get(SWITCH) == "off"
+def _are_refinements_off() -> bool:
+    return os.environ.get(REFINEMENTS_VARIABLE) == "off"
 
 
-def _check(holds: Callable[[], bool], what: str, remedy: str, package: str | None = None) -> None:
-    if _are_off():
-        raise UnsupportedRuntime(f"with {SWITCH}=off, Quorate cannot {what}: {remedy}, or unset the variable")
+def _check(probe: Callable[[], bool], capability: str, remedy: str, package: str | None = None) -> None:
+    if _are_refinements_off():
+        raise UnsupportedRuntime(
+            f"with {REFINEMENTS_VARIABLE}=off, Quorate cannot {capability}: {remedy}, or unset the variable"
+        )
     cause = None
     try:
-        if holds():
+        if probe():
             return
     except Exception as error:
         cause = error
     from importlib.metadata import PackageNotFoundError, version  # Imported here because it is slow to load.
 
-    used = f"{platform.python_implementation()} {platform.python_version()}"
+    runtime = f"{platform.python_implementation()} {platform.python_version()}"
     if package is not None:
         with suppress(PackageNotFoundError):  # A frozen program may have no metadata.
-            used += f" with {package} {version(package)}"
+            runtime += f" with {package} {version(package)}"
     raise UnsupportedRuntime(
-        f"on {used}, this release of Quorate cannot {what}: {remedy}, or upgrade Quorate"
+        f"on {runtime}, this release of Quorate cannot {capability}: {remedy}, or upgrade Quorate"
     ) from cause
 
 
-class _Witness:
+class _ProbeManager:
     """A context manager for tests of the bytecode analysis. For each call, it records whether the caller
     appears to be entering a block, and whether it appears to be leaving one."""
 
     def __init__(self) -> None:
-        self.seen: list[tuple[bool, bool]] = []
+        self.observations: list[tuple[bool, bool]] = []
 
-    def _note(self) -> None:
+    def _record_caller(self) -> None:
         caller = sys._getframe(2)
-        self.seen.append((frames.is_entering(caller), frames.is_leaving(caller)))
+        self.observations.append((frames.is_entering(caller), frames.is_leaving(caller)))
 
     def __enter__(self) -> None:
-        self._note()
+        self._record_caller()
 
     def __exit__(self, *_: object) -> None:
-        self._note()
+        self._record_caller()
 
     async def __aenter__(self) -> None:
-        self._note()
+        self._record_caller()
 
     async def __aexit__(self, *_: object) -> None:
-        self._note()
+        self._record_caller()
 
     def __await__(self) -> Generator[None, None, None]:
         yield
 
 
-def _statements_are_understood() -> bool:
-    witness = _Witness()
+def _can_detect_statements() -> bool:
+    probe = _ProbeManager()
 
-    async def blocks() -> None:
-        with witness:
-            witness.__enter__()
-        async with witness:
-            await witness.__aenter__()
-        with suppress(LookupError), witness:
+    async def run_blocks() -> None:
+        with probe:
+            probe.__enter__()
+        async with probe:
+            await probe.__aenter__()
+        with suppress(LookupError), probe:
             raise LookupError
 
     with suppress(StopIteration):
-        blocks().send(None)
+        run_blocks().send(None)
     enters, leaves, calls = (True, False), (False, True), (False, False)
-    return witness.seen == [enters, calls, leaves, enters, calls, leaves, enters, leaves]
+    return probe.observations == [enters, calls, leaves, enters, calls, leaves, enters, leaves]
 
 
-def _stacks_are_followed() -> bool:
+def _can_follow_stacks() -> bool:
     stack = ExitStack()
     return (
         frames.callbacks_of(stack) is frames.callbacks_of(stack.pop_all()) is not frames.callbacks_of(stack)
     )
 
 
-def _generators_are_understood() -> bool:
+def _can_inspect_generators() -> bool:
     async def items() -> AsyncIterator[None]:
-        await _Witness()
+        await _ProbeManager()
         yield
 
     async def read() -> None:
@@ -220,52 +222,54 @@ def _generators_are_understood() -> bool:
     generator: Any = items()
     reader = read()
     reader.send(None)
-    waits = cancelling.waits_in(reader, generator.ag_frame) and not frames.is_at_yield(generator.ag_frame)
+    detects_await = cancelling.is_waiting_in(reader, generator.ag_frame) and not frames.is_at_yield(
+        generator.ag_frame
+    )
     with suppress(StopIteration):
         reader.send(None)
-    yields = frames.is_at_yield(generator.ag_frame)
+    detects_yield = frames.is_at_yield(generator.ag_frame)
     with suppress(StopIteration):
         generator.aclose().send(None)
-    return waits and yields
+    return detects_await and detects_yield
 
 
-def _ends_are_noticed() -> bool:
-    seen: list[str] = []
+def _can_detect_block_end() -> bool:
+    events: list[str] = []
 
     class Manager:
         def __enter__(self) -> None:
-            interrupting.after_statement(self, sys._getframe(1), lambda: seen.append("ended"))
+            interrupting.after_statement(self, sys._getframe(1), lambda: events.append("ended"))
 
         @interrupting.watched_exit
         def __exit__(self, *_: object) -> None:
-            seen.append("left")
+            events.append("left")
 
     with Manager():
-        seen.append("inside")
-    return seen == ["inside", "left", "ended"]
+        events.append("inside")
+    return events == ["inside", "left", "ended"]
 
 
-def _trio_is_cancelled(trio: Any) -> bool:
+def _can_cancel_on_trio(trio: Any) -> bool:
     task = frames.current_task()
     with trio.CancelScope(shield=True):
-        canceller = cancelling.trio_canceller(task)
+        canceller = cancelling.create_trio_canceller(task)
         with trio.CancelScope():
             canceller.cancel(task)
             was_cancelled = trio.current_effective_deadline() == -math.inf
             with trio.CancelScope(shield=True):
                 was_shielded = trio.current_effective_deadline() == math.inf
-        is_over = canceller.withdraw() and trio.current_effective_deadline() == math.inf
-    return bool(was_cancelled and was_shielded and is_over and task.coro is not None)
+        is_withdrawn = canceller.withdraw() and trio.current_effective_deadline() == math.inf
+    return bool(was_cancelled and was_shielded and is_withdrawn and task.coro is not None)
 
 
-def _scopes_of_anyio_are_found() -> bool:
+def _can_find_anyio_scopes() -> bool:
     task = frames.current_task()
     with anyio.CancelScope() as outer, anyio.CancelScope() as inner:  # noqa: ASYNC100
-        found = list(cancelling.scopes_of_anyio(task))
-    return found[:2] == [inner, outer] and task._fut_waiter is None
+        scopes = list(cancelling.iter_anyio_scopes(task))
+    return scopes[:2] == [inner, outer] and task._fut_waiter is None
 
 
-def _cleanups_are_seen() -> bool:
+def _can_detect_cleanups() -> bool:
     error = LookupError()
 
     async def cleanup() -> None:
@@ -273,31 +277,31 @@ def _cleanups_are_seen() -> bool:
             try:
                 raise error
             finally:
-                await _Witness()
-        await _Witness()
+                await _ProbeManager()
+        await _ProbeManager()
 
-    running, seen = cleanup(), []
+    coroutine, handled_errors = cleanup(), []
     for _ in range(2):
-        running.send(None)
-        seen.append(swallowing.handled_by(SimpleNamespace(get_coro=lambda: running)))
-    running.close()
-    return seen == [[error], []]
+        coroutine.send(None)
+        handled_errors.append(swallowing.list_handled_errors(SimpleNamespace(get_coro=lambda: coroutine)))
+    coroutine.close()
+    return handled_errors == [[error], []]
 
 
-def _groups_are_seen() -> bool:
+def _can_detect_task_groups() -> bool:
     group = sys.modules["asyncio"].TaskGroup()
 
     async def work() -> None:
         async with group:
-            await _Witness()
+            await _ProbeManager()
 
-    running = work()
-    running.send(None)
+    coroutine = work()
+    coroutine.send(None)
     try:
-        return swallowing.groups_around(SimpleNamespace(get_coro=lambda: running)) == [group]
+        return swallowing.list_enclosing_groups(SimpleNamespace(get_coro=lambda: coroutine)) == [group]
     finally:
         with suppress(StopIteration):
-            running.send(None)
+            coroutine.send(None)
 
 
 def _fields_exist() -> bool:
@@ -313,13 +317,13 @@ def _fields_exist() -> bool:
     return all(hasattr(owner, name) for owner, names in fields for name in names)
 
 
-def _wait_for_is_followed() -> bool:
+def _can_follow_wait_for() -> bool:
     asyncio = sys.modules["asyncio"]
     inner, outer = asyncio.Future(), asyncio.Future()
-    waiting = asyncio.tasks.wait_for(inner, 1)
+    wait_coroutine = asyncio.tasks.wait_for(inner, 1)
     try:
         # Simulates the task ``outer`` waiting in wait_for.
-        waiting.send(None).add_done_callback(outer.set_result)
-        return frames.in_wait_for(inner) is outer
+        wait_coroutine.send(None).add_done_callback(outer.set_result)
+        return frames.find_wait_for_caller(inner) is outer
     finally:
-        waiting.close()
+        wait_coroutine.close()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 
-class _Last:
+class _AfterExitHandler:
     """An ``atexit`` handler that runs its function when it is finalized, and thus after all other handlers.
     CPython first calls all handlers, and only then drops them, while other threads still run. If that
     behaviour changed, sessions would end by their timeout instead."""
@@ -27,4 +27,4 @@ class _Last:
 
 def after_exit_handlers(function: Callable[[], object]) -> None:
     """Arranges for ``function`` to be called at the program's exit, after all ``atexit`` handlers."""
-    atexit.register(_Last(function))
+    atexit.register(_AfterExitHandler(function))

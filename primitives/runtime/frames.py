@@ -27,7 +27,7 @@ from opcode import opname
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
-_CALLING: Final = frozenset(
+_CALL_OPCODES: Final = frozenset(
     ("CACHE", "EXTENDED_ARG", "CALL", "SEND", "LOAD_CONST", "LOAD_COMMON_CONSTANT", "YIELD_VALUE", "RESUME")
 ) | {"PUSH_NULL"}
 """The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
@@ -47,8 +47,8 @@ _RESUME_AFTER_YIELD: Final = 1
 """The low bits of RESUME's operand say where the frame was suspended. From Python 3.13 on, the higher bits
 hold a flag."""
 
-_METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
-_WRAPPING: Final = _METHODS | {"enter_context", "enter_async_context"}
+_MANAGER_METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
+_WRAPPER_METHODS: Final = _MANAGER_METHODS | {"enter_context", "enter_async_context"}
 _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
 """The packages that run tasks and the jobs of thread pools."""
 
@@ -83,61 +83,65 @@ def has_returned(task: Any) -> bool:
     return not task.get_stack(limit=1)
 
 
-def in_wait_for(task: Any) -> object:
+def find_wait_for_caller(task: Any) -> object:
     """Returns the task that waits for ``task`` in ``asyncio.wait_for`` of Python 3.11, or None."""
     asyncio = sys.modules["asyncio"]
     for callback, _ in task._callbacks or ():
         if getattr(callback, "func", None) is asyncio.tasks._release_waiter:
             for wake, _ in callback.args[0]._callbacks or ():
-                waiting = getattr(wake, "__self__", None)
-                if asyncio.isfuture(waiting):
-                    return waiting
+                waiting_task = getattr(wake, "__self__", None)
+                if asyncio.isfuture(waiting_task):
+                    return waiting_task
     return None
 
 
-def seems_statement(frame: FrameType) -> bool:
+def looks_like_with_statement(frame: FrameType) -> bool:
     """Guesses, without reading bytecode, whether a frame that enters a block does so with a ``with``
     statement. It returns True unless the frame's function is a method of a context manager or an exit stack,
     names ``__enter__`` or a related method, or belongs to a scheduler. This is the fallback for
     :func:`is_entering`."""
     code = frame.f_code
-    return code.co_name not in _WRAPPING and _METHODS.isdisjoint(code.co_names) and not _is_scheduler(frame)
+    return (
+        code.co_name not in _WRAPPER_METHODS
+        and _MANAGER_METHODS.isdisjoint(code.co_names)
+        and not _is_scheduler(frame)
+    )
 
 
 def is_entering(frame: FrameType) -> bool:
     """Whether the frame begins a ``with`` or ``async with`` statement right now."""
-    code, at = frame.f_code.co_code, frame.f_lasti
-    while at > 0 and opname[code[at]] in _CALLING:
-        at -= _INSTRUCTION_BYTES
-    name = opname[code[at]]
+    code, offset = frame.f_code.co_code, frame.f_lasti
+    while offset > 0 and opname[code[offset]] in _CALL_OPCODES:
+        offset -= _INSTRUCTION_BYTES
+    name = opname[code[offset]]
     if name == "GET_AWAITABLE":
-        return code[at + 1] == _AFTER_AENTER
+        return code[offset + 1] == _AFTER_AENTER
     return name in ("BEFORE_WITH", "LOAD_SPECIAL")
 
 
 def is_leaving(frame: FrameType) -> bool:
     """Whether the frame ends a ``with`` or ``async with`` statement right now."""
-    code, at = frame.f_code.co_code, frame.f_lasti
+    code, offset = frame.f_code.co_code, frame.f_lasti
     constants, operand = 0, None
-    while at > 0 and ((name := opname[code[at]]) in _CALLING or name == "PRECALL"):
+    while offset > 0 and ((name := opname[code[offset]]) in _CALL_OPCODES or name == "PRECALL"):
         if name in ("CALL", "PRECALL"):
-            constants, operand = 0, code[at + 1]
+            constants, operand = 0, code[offset + 1]
         elif name.startswith("LOAD_"):
             constants += 1
             if constants == _EXIT_NONES and operand == _EXIT_OPERAND:
                 return True
-        at -= _INSTRUCTION_BYTES
-    name = opname[code[at]]
-    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[at + 1] == _AFTER_AEXIT)
+        offset -= _INSTRUCTION_BYTES
+    name = opname[code[offset]]
+    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[offset + 1] == _AFTER_AEXIT)
 
 
 def is_at_yield(frame: FrameType) -> bool:
     """Whether the frame of an async generator is suspended at a ``yield``, not at an ``await``."""
-    code, at = frame.f_code.co_code, frame.f_lasti
+    code, offset = frame.f_code.co_code, frame.f_lasti
     # Some Python versions point at the yield, others at the RESUME after it.
-    if opname[code[at]] == "YIELD_VALUE":
-        at += _INSTRUCTION_BYTES
-    return opname[code[at]] == "RESUME" and code[at + 1] & _RESUME_PLACE_MASK == _RESUME_AFTER_YIELD
+    if opname[code[offset]] == "YIELD_VALUE":
+        offset += _INSTRUCTION_BYTES
+    return opname[code[offset]] == "RESUME" and code[offset + 1] & _RESUME_PLACE_MASK == _RESUME_AFTER_YIELD
 
 
 class Origin(NamedTuple):
@@ -166,27 +170,27 @@ def origin_of_block(*, reads_bytecode: bool) -> Origin:
         if code.co_flags & CO_ASYNC_GENERATOR:
             if outer is None or outer.f_code.co_name != "__aenter__":
                 return Origin(False, frame)
-        elif is_entering(frame) if reads_bytecode else not is_stacked and seems_statement(frame):
+        elif is_entering(frame) if reads_bytecode else not is_stacked and looks_like_with_statement(frame):
             return Origin(False, None) if is_stacked else _IN_TASK
         elif code.co_name == "enter_async_context":
             stack = owner_of(frame)
         elif code.co_name != "__aenter__":
-            outer = None if stack is None else _generator_with(stack, frame)
+            outer = None if stack is None else _find_generator_with_stack(stack, frame)
         is_stacked = code.co_name == "enter_async_context"
         frame = outer
     return Origin(False, None)
 
 
-def _generator_with(stack: object, frame: FrameType) -> FrameType | None:
+def _find_generator_with_stack(stack: object, frame: FrameType) -> FrameType | None:
     """Returns the async generator that has the exit stack in a variable and waits for ``frame``, or None."""
-    for outer in frames_of(frame):
+    for outer in iter_callers(frame):
         is_generator = outer.f_code.co_flags & CO_ASYNC_GENERATOR
         if is_generator and any(value is stack for value in outer.f_locals.values()):
             return outer
     return None
 
 
-def frames_of(frame: FrameType | None) -> Iterator[FrameType]:
+def iter_callers(frame: FrameType | None) -> Iterator[FrameType]:
     """Yields ``frame`` and its callers, up to but not including the scheduler that runs the current task or
     job."""
     while frame is not None and not _is_scheduler(frame):
@@ -219,11 +223,11 @@ def owner_of(frame: FrameType) -> object:
     return frame.f_locals.get(code.co_varnames[0], frame) if is_method else frame
 
 
-def anchor_of(frame: FrameType) -> object:
+def find_anchor(frame: FrameType) -> object:
     """Returns the anchor of a call: the nearest enclosing construct that exits its blocks in reverse order of
     entry, whatever wrappers are in between. That is the frame of a ``with`` statement or of a generator, or
     the callbacks of an exit stack. Returns None if there is none."""
-    for outer in frames_of(frame):
+    for outer in iter_callers(frame):
         is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
         if is_generator or is_entering(outer) or is_leaving(outer):
             return outer
@@ -234,16 +238,16 @@ def anchor_of(frame: FrameType) -> object:
     return None
 
 
-def plain_anchor_of(frame: FrameType, *, reads_stacks: bool) -> object:
+def find_plain_anchor(frame: FrameType, *, reads_stacks: bool) -> object:
     """Returns the construct that encloses a call, without reading bytecode: the calling exit stack, or else
     the nearest frame that is not a method of a context manager. This is the fallback for
-    :func:`anchor_of`."""
-    for outer in frames_of(frame):
+    :func:`find_anchor`."""
+    for outer in iter_callers(frame):
         if module_of(outer) == "contextlib":
             stack: Any = owner_of(outer)
             if isinstance(stack, ExitStack | AsyncExitStack):
                 return callbacks_of(stack) if reads_stacks else stack
-        elif outer.f_code.co_name not in _METHODS:
+        elif outer.f_code.co_name not in _MANAGER_METHODS:
             return outer
     return None
 
@@ -253,7 +257,7 @@ def callbacks_of(stack: object) -> object:
     return vars(stack)["_exit_callbacks"]
 
 
-def awaited_by(awaited: Any) -> Iterator[Any]:
+def iter_await_chain(awaited: Any) -> Iterator[Any]:
     """Yields a suspended coroutine, then the object that it awaits, and so on down the chain."""
     while awaited is not None:
         yield awaited

@@ -20,12 +20,12 @@ from quorate.primitives.runtime.frames import is_entering, module_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_FUTURES: Final = Future.__module__
-_looked_up: Final[WeakValueDictionary[int, partial[Any]]] = WeakValueDictionary()
+_FUTURES_MODULE: Final = Future.__module__
+_exit_by_frame: Final[WeakValueDictionary[int, partial[Any]]] = WeakValueDictionary()
 """Maps the id of a frame to the bound ``__exit__`` that the frame has just looked up."""
 
 
-class _Exit:
+class _ExitDescriptor:
     def __init__(self, function: Callable[..., Any]) -> None:
         self._function: Final = function
 
@@ -33,14 +33,14 @@ class _Exit:
         if instance is None:
             return self._function
         # Not a bound method: Python would drop that before it calls the function.
-        bound = partial(self._function, instance)
-        _looked_up[id(sys._getframe(1))] = bound
-        return bound
+        bound_exit = partial(self._function, instance)
+        _exit_by_frame[id(sys._getframe(1))] = bound_exit
+        return bound_exit
 
 
 def watched_exit(function: F) -> F:
     """Decorates ``__exit__``, so that :func:`after_statement` can detect the end of a ``with`` statement."""
-    return cast(F, _Exit(function))
+    return cast(F, _ExitDescriptor(function))
 
 
 def after_statement(
@@ -48,10 +48,10 @@ def after_statement(
 ) -> Callable[[], object]:
     """If ``frame`` is entering ``manager`` in a ``with`` statement, arranges for ``callback`` to be called
     when that statement ends. Returns a function that cancels the callback."""
-    bound = _looked_up.pop(id(frame), None)
-    if bound is None or bound.args[0] is not manager or not is_entering(frame):
+    bound_exit = _exit_by_frame.pop(id(frame), None)
+    if bound_exit is None or bound_exit.args[0] is not manager or not is_entering(frame):
         return lambda: None
-    finalizer = finalize(bound, _call_if_running, id(frame), callback)
+    finalizer = finalize(bound_exit, _call_if_running, id(frame), callback)
     finalizer.atexit = False
     return finalizer.detach
 
@@ -67,14 +67,18 @@ def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
 def is_interrupted_in_future() -> bool:
     """Returns whether the caller, such as a signal handler, has interrupted a future's code, which may hold
     the future's locks. The locks are private, so this inspects the stack."""
-    own = next((frame for frame, _ in walk_stack(sys._getframe()) if module_of(frame) == _FUTURES), None)
-    return own is not None and own.f_code.co_name != "_invoke_callbacks"  # Callbacks run without the locks.
+    future_frame = next(
+        (frame for frame, _ in walk_stack(sys._getframe()) if module_of(frame) == _FUTURES_MODULE), None
+    )
+    return (
+        future_frame is not None and future_frame.f_code.co_name != "_invoke_callbacks"
+    )  # Callbacks run without the locks.
 
 
-def place_in_future(thread_id: int) -> FrameType | None:
+def find_frame_in_future(thread_id: int) -> FrameType | None:
     """Returns the frame in which the given thread runs or waits in a future's code, or None if the thread is
     elsewhere."""
     frame = sys._current_frames().get(thread_id)
     while frame is not None and module_of(frame) == "threading":
         frame = frame.f_back
-    return frame if module_of(frame) == _FUTURES else None
+    return frame if module_of(frame) == _FUTURES_MODULE else None

@@ -14,28 +14,28 @@ from itertools import pairwise
 from types import FunctionType, MethodType
 from typing import Any, Final
 
-from quorate.primitives.runtime.frames import awaited_by, package_of
+from quorate.primitives.runtime.frames import iter_await_chain, package_of
 
 
-def after_step(task: Any, call: Callable[..., object]) -> None:
-    """Calls ``call`` right after the asyncio task has run its next step."""
+def after_step(task: Any, callback: Callable[..., object]) -> None:
+    """Calls ``callback`` right after the asyncio task has run its next step."""
     if task._fut_waiter is None:
-        task.get_loop().call_soon(call)
+        task.get_loop().call_soon(callback)
     else:
-        task._fut_waiter.add_done_callback(call)
+        task._fut_waiter.add_done_callback(callback)
 
 
-def when_swallowed(task: Any, is_wanted: Callable[[], bool], call: Callable[[Any], object]) -> None:
+def when_swallowed(task: Any, is_wanted: Callable[[], bool], callback: Callable[[Any], object]) -> None:
     """Watches a task that was just cancelled, and the tasks to which it propagates the cancellation, as long
-    as ``is_wanted()`` is true. Calls ``call`` with each task that continues without having seen the
+    as ``is_wanted()`` is true. Calls ``callback`` with each task that continues without having seen the
     cancellation, once that task has handled the error that it got instead."""
     if not isinstance(task, sys.modules["asyncio"].Task) or task.done():
         return
     waiter = task._fut_waiter
     for child in getattr(waiter, "_children", ()):  # The children of a `gather` future.
-        when_swallowed(child, is_wanted, call)
+        when_swallowed(child, is_wanted, callback)
     if task._must_cancel or (waiter is not None and waiter.cancelled()):
-        task.get_loop().call_soon(_Follower(task, is_wanted, call).begin)
+        task.get_loop().call_soon(_SwallowWatcher(task, is_wanted, callback).begin)
 
 
 def is_being_cancelled(task: Any) -> bool:
@@ -46,89 +46,97 @@ def is_being_cancelled(task: Any) -> bool:
         task._must_cancel
         or (waiter is not None and (waiter.cancelled() or getattr(waiter, "_cancel_requested", False)))
         or (isinstance(waiter, asyncio.Task) and waiter.cancelling())
-        or any(isinstance(error, asyncio.CancelledError) for error in handled_by(task))
-        or any(getattr(group, "_aborting", False) for group in groups_around(task))
+        or any(isinstance(error, asyncio.CancelledError) for error in list_handled_errors(task))
+        or any(getattr(group, "_aborting", False) for group in list_enclosing_groups(task))
     )
 
 
-class _Follower:
-    def __init__(self, task: Any, is_wanted: Callable[[], bool], call: Callable[[Any], object]) -> None:
+class _SwallowWatcher:
+    def __init__(self, task: Any, is_wanted: Callable[[], bool], callback: Callable[[Any], object]) -> None:
         """Starts to watch ``task``, which has a pending cancellation that it receives in its next step."""
         self._task: Final = task
         self._is_wanted: Final = is_wanted
-        self._call: Final = call
-        self._place: Final = _Place(task)
-        self._groups: Final = [(group, _errors_of(group)) for group in groups_around(task)]
-        self._handled: Final = handled_by(task)
+        self._callback: Final = callback
+        self._wait_point: Final = _WaitPoint(task)
+        self._groups: Final = [(group, _errors_of(group)) for group in list_enclosing_groups(task)]
+        self._handled_errors: Final = list_handled_errors(task)
         self._is_swallowed = False
 
     def begin(self) -> None:
         """Checks where the cancellation went. Called after the step in which the task has received it."""
-        before, now = self._place, _Place(self._task)
-        if before.name == "wait_for" and sys.version_info < (3, 12) and before.coroutine.cr_frame is None:
-            inner = before.variables["fut"]
+        old_point, new_point = self._wait_point, _WaitPoint(self._task)
+        if (
+            old_point.name == "wait_for"
+            and sys.version_info < (3, 12)
+            and old_point.coroutine.cr_frame is None
+        ):
+            inner = old_point.variables["fut"]
             self._is_swallowed = hasattr(inner, "cancelled") and inner.done() and not inner.cancelled()
-        if now.name == "_cancel_and_wait":
-            when_swallowed(now.variables["fut"], self._is_wanted, self._call)
-        elif now.name in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
-            for child in list(now.variables["self"]._tasks):
-                when_swallowed(child, self._is_wanted, self._call)
-        self._look()
+        if new_point.name == "_cancel_and_wait":
+            when_swallowed(new_point.variables["fut"], self._is_wanted, self._callback)
+        elif new_point.name in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
+            for child in list(new_point.variables["self"]._tasks):
+                when_swallowed(child, self._is_wanted, self._callback)
+        self._check()
 
-    def _look(self, *_: object) -> None:
+    def _check(self, *_: object) -> None:
         task = self._task
         if task.done() or not self._is_wanted():
             return
-        groups = groups_around(task)
+        groups = list_enclosing_groups(task)
         self._is_swallowed |= any(errors and group not in groups for group, errors in self._groups)
-        if self._is_swallowed and all(error in self._handled for error in handled_by(task)):
-            self._call(task)
+        if self._is_swallowed and all(error in self._handled_errors for error in list_handled_errors(task)):
+            self._callback(task)
         elif self._is_swallowed or any(group in groups for group, _ in self._groups):
-            after_step(task, self._look)
+            after_step(task, self._check)
 
 
-class _Place:
+class _WaitPoint:
     """The innermost coroutine in which a task waits, if that belongs to asyncio itself. Otherwise ``name`` is
     empty."""
 
     def __init__(self, task: Any) -> None:
-        last = _coroutines(task)[-1:]
-        found = [one for one in last if package_of(getattr(one, "cr_frame", None)) == "asyncio"]
-        self.coroutine: Final[Any] = found[0] if found else None
-        self.name: Final[str] = found[0].cr_code.co_qualname if found else ""
-        self.variables: Final[dict[str, Any]] = dict(found[0].cr_frame.f_locals) if found else {}
+        innermost = _list_coroutines(task)[-1:]
+        asyncio_coroutines = [
+            one for one in innermost if package_of(getattr(one, "cr_frame", None)) == "asyncio"
+        ]
+        self.coroutine: Final[Any] = asyncio_coroutines[0] if asyncio_coroutines else None
+        self.name: Final[str] = asyncio_coroutines[0].cr_code.co_qualname if asyncio_coroutines else ""
+        self.variables: Final[dict[str, Any]] = (
+            dict(asyncio_coroutines[0].cr_frame.f_locals) if asyncio_coroutines else {}
+        )
 
 
-def _coroutines(task: Any) -> list[Any]:
-    chain = awaited_by(task.get_coro())
+def _list_coroutines(task: Any) -> list[Any]:
+    chain = iter_await_chain(task.get_coro())
     return [one for one in chain if getattr(one, "cr_frame", None) or getattr(one, "ag_frame", None)]
 
 
-def handled_by(task: Any) -> list[BaseException]:
+def list_handled_errors(task: Any) -> list[BaseException]:
     """Returns the exceptions that a waiting task is handling in an ``except``, a ``finally`` or an
     ``__aexit__``. CPython lists a coroutine's current exception as its last referent for the garbage
     collector."""
-    last = [gc.get_referents(one)[-1] for one in _coroutines(task)]
-    return [one for one in last if issubclass(type(one), BaseException)]
+    last_referents = [gc.get_referents(one)[-1] for one in _list_coroutines(task)]
+    return [referent for referent in last_referents if issubclass(type(referent), BaseException)]
 
 
-def groups_around(task: Any) -> list[Any]:
+def list_enclosing_groups(task: Any) -> list[Any]:
     """Returns the task groups in whose blocks the task waits. A ``with`` statement keeps the bound
     ``__aexit__``, or from Python 3.14 on the function and then the object."""
-    found = []
-    for coroutine in _coroutines(task):
-        if getattr(coroutine, "cr_frame", None) and _is_exit(coroutine.cr_code):
-            found.append(coroutine.cr_frame.f_locals.get("self"))
-        parts = gc.get_referents(coroutine)
-        for part, following in pairwise(parts):
-            if type(part) is MethodType and _is_exit(getattr(part.__func__, "__code__", None)):
-                found.append(part.__self__)
-            elif type(part) is FunctionType and _is_exit(part.__code__):
-                found.append(following)
-    return [one for one in found if type(one).__name__ == "TaskGroup"]
+    candidates = []
+    for coroutine in _list_coroutines(task):
+        if getattr(coroutine, "cr_frame", None) and _is_group_exit(coroutine.cr_code):
+            candidates.append(coroutine.cr_frame.f_locals.get("self"))
+        referents = gc.get_referents(coroutine)
+        for referent, next_referent in pairwise(referents):
+            if type(referent) is MethodType and _is_group_exit(getattr(referent.__func__, "__code__", None)):
+                candidates.append(referent.__self__)
+            elif type(referent) is FunctionType and _is_group_exit(referent.__code__):
+                candidates.append(next_referent)
+    return [one for one in candidates if type(one).__name__ == "TaskGroup"]
 
 
-def _is_exit(code: Any) -> bool:
+def _is_group_exit(code: Any) -> bool:
     return getattr(code, "co_qualname", None) == "TaskGroup.__aexit__"
 
 

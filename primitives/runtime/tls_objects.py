@@ -10,8 +10,8 @@ def verified_chain(tls: Any) -> list[bytes]:
     """Returns the peer's certificate and the CAs above it, up to a trusted one, in DER format."""
     if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
         return list(tls.get_verified_chain())
-    verified = tls._sslobj.get_verified_chain()
-    return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in verified]
+    chain = tls._sslobj.get_verified_chain()
+    return [ssl.PEM_cert_to_DER_cert(raw.public_bytes()) for raw in chain]
 
 
 def ssl_object_of(stream: Any) -> Any:

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.handle import LINEARIZABLE
-from quorate.primitives.handles.many import everywhere, fetch_many
+from quorate.primitives.handles.many import call_all_partitions, fetch_many
 from quorate.primitives.handles.ranges import Bounds, Row
 from quorate.primitives.handles.steps import ReadStep, Step
-from quorate.primitives.replicated.sorted_entries import CHECKED_MAX, QueryOp, digest_range
+from quorate.primitives.replicated.sorted_entries import CHECKED_ENTRIES_MAX, QueryOp, digest_range
 from quorate.primitives.types.counter import machine as counters
 from quorate.primitives.types.counter.handle import Counter
 from quorate.primitives.types.map import machine as maps
@@ -60,7 +60,7 @@ async def read_pages(query: Callable[[list[Any]], Awaitable[Answer | None]], bou
         answer = await query([start, bounds.end, PAGE_ROWS_MAX, True, False])
         page, has_more = ([], False) if answer is None else decode_page(answer.result)
         rows += page
-        if not has_more or len(rows) > CHECKED_MAX:
+        if not has_more or len(rows) > CHECKED_ENTRIES_MAX:
             return rows
         start = rows[-1][0] + b"\x00"
 
@@ -71,25 +71,27 @@ async def read_range(handle: Map, bounds: Bounds) -> list[Row]:
     if (step := port.gathering.step) is not None:
         step.depend_on(lambda event: bounds.contains(event.key))
 
-    def read(at: int) -> Awaitable[list[Row]]:
-        return read_pages(lambda args: port.query(ref, QueryOp.RANGE, args, partition=at), bounds)
+    def read(partition: int) -> Awaitable[list[Row]]:
+        return read_pages(lambda args: port.query(ref, QueryOp.RANGE, args, partition=partition), bounds)
 
-    return sorted([row for rows in await everywhere(port, ref, read) for row in rows])
+    return sorted([row for rows in await call_all_partitions(port, ref, read) for row in rows])
 
 
 async def check_range(handle: Map, bounds: Bounds, rows: list[Row]) -> bool:
     """Returns whether a range has exactly these entries, with these revisions."""
     port, ref = handle._port, handle._ref
-    found, shares = ref.last, dict[int, list[Row]]()
+    resolved, rows_by_partition = ref.last, dict[int, list[Row]]()
     for row in rows:
-        shares.setdefault(0 if found is None else port._locate(found, row[0])[1], []).append(row)
+        rows_by_partition.setdefault(0 if resolved is None else port._locate(resolved, row[0])[1], []).append(
+            row
+        )
 
-    async def check(at: int) -> bool:
-        args = [bounds.start, bounds.end, digest_range(shares.get(at, []))]
-        answer = await port.query(ref, QueryOp.HAS_RANGE, args, partition=at)
+    async def check(partition: int) -> bool:
+        args = [bounds.start, bounds.end, digest_range(rows_by_partition.get(partition, []))]
+        answer = await port.query(ref, QueryOp.HAS_RANGE, args, partition=partition)
         return not rows if answer is None else answer.code == Code.OK
 
-    return all(await everywhere(port, ref, check))
+    return all(await call_all_partitions(port, ref, check))
 
 
 async def check_number(handle: Counter, number: int) -> bool:
@@ -161,8 +163,8 @@ class Range:
         self.bounds: Final = bounds
         self.place: Final[Place] = handle._ref.namespace, handle._ref.name, bounds
         self.rows: Final = rows
-        if len(rows) > CHECKED_MAX:
-            raise TooLarge(f"{self} has over {CHECKED_MAX:,} entries: give tx.range narrower bounds")
+        if len(rows) > CHECKED_ENTRIES_MAX:
+            raise TooLarge(f"{self} has over {CHECKED_ENTRIES_MAX:,} entries: give tx.range narrower bounds")
 
     def __str__(self) -> str:
         return f"the range {self.bounds.describe()} of {self.handle!r}"

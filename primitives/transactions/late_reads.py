@@ -18,7 +18,7 @@ from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.types.election import machine as election
 from quorate.primitives.types.etcd import machine as etcd
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.position import Position, mark_of
+from quorate.primitives.wire.position import Position, make_watermark
 from quorate.primitives.wire.records import Answer
 
 _WITHOUT_EVENTS: Final = {
@@ -26,14 +26,14 @@ _WITHOUT_EVENTS: Final = {
     (etcd.EtcdMachine.TYPE, etcd.QueryOp.LEASES),
 }
 """The queries whose data can change without an event. For them, any write in the group counts as a change, so
-they use ``many.with_all_pages`` to avoid reading pages after the transaction."""
+they use ``many.read_with_all_pages`` to avoid reading pages after the transaction."""
 
 
 class LateReads:
     """Reads and validates the result pages of one step that did not fit into its transaction's answer, in all
     its partitions."""
 
-    __slots__ = ("_key", "_name", "_op", "_port", "_ref", "_spans")
+    __slots__ = ("_key", "_name", "_op", "_port", "_ref", "_unchecked_spans")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, name: str, *, key: bytes | None = None
@@ -45,7 +45,7 @@ class LateReads:
         self._ref: Final = ref
         self._op: Final = op
         self._name: Final = name
-        self._spans: Final[dict[int, tuple[int, int]]] = {}
+        self._unchecked_spans: Final[dict[int, tuple[int, int]]] = {}
         """For each partition that still has to be checked: the revision of the transaction, and that of the
         last page read."""
 
@@ -55,88 +55,103 @@ class LateReads:
         """Reads a page. ``since`` is the transaction's revision in that partition. ``is_overtaken`` means
         that a later step of the transaction has changed the partition."""
         if is_overtaken:
-            raise self._too_large("a later step changes what it reads")
+            raise self._too_large_error("a later step changes what it reads")
         answer = await self._port.query(self._ref, op, args, body, partition=partition)
         if answer is None:
-            raise self._too_large("its primitive was deleted meanwhile")
+            raise self._too_large_error("its primitive was deleted meanwhile")
         if answer.revision > since:
             if (self._ref.type, self._op) in _WITHOUT_EVENTS:
-                raise self._too_large("its data may have changed meanwhile")
-            self._spans[partition] = since, answer.revision
+                raise self._too_large_error("its data may have changed meanwhile")
+            self._unchecked_spans[partition] = since, answer.revision
         return answer
 
-    async def check(self, matters: Callable[[StreamEvent], bool] | None) -> None:
+    async def check(self, is_relevant: Callable[[StreamEvent], bool] | None) -> None:
         """Raises TooLarge if the pages may show a change that was made after the transaction. If given,
-        ``matters`` selects which changes of single keys count."""
-        if any(matters is None or not event.key or matters(event) for event in await self._changes()):
-            raise self._too_large("its data changed meanwhile")
+        ``is_relevant`` selects which changes of single keys count."""
+        if any(
+            is_relevant is None or not event.key or is_relevant(event) for event in await self._take_changes()
+        ):
+            raise self._too_large_error("its data changed meanwhile")
 
-    async def former_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
+    async def read_previous_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
         """For each of ``keys`` that has changed since the transaction, returns the value that it had in the
         transaction (None if absent), by the key's index. A read of single keys uses this instead of
         :meth:`check`."""
-        indexes = {key: at for at, key in enumerate(keys)}
-        return {indexes[key]: value for key, value in (await self.list_former(indexes.__contains__)).items()}
+        indexes = {key: index for index, key in enumerate(keys)}
+        return {
+            indexes[key]: value
+            for key, value in (await self.list_previous_values(indexes.__contains__)).items()
+        }
 
-    async def list_former(self, matters: Callable[[bytes], bool]) -> dict[bytes, bytes | None]:
-        """Returns the keys that ``matters`` selects and that have changed since the transaction. Each comes
-        with the value that it had in the transaction, or None if it was absent."""
-        former: dict[bytes, bytes | None] = {}
-        for event in await self._changes():
-            if event.key and (not matters(event.key) or event.key in former):
+    async def list_previous_values(self, is_relevant: Callable[[bytes], bool]) -> dict[bytes, bytes | None]:
+        """Returns the keys that ``is_relevant`` selects and that have changed since the transaction. Each
+        comes with the value that it had in the transaction, or None if it was absent."""
+        previous_values: dict[bytes, bytes | None] = {}
+        for event in await self._take_changes():
+            if event.key and (not is_relevant(event.key) or event.key in previous_values):
                 continue
             # A session's entry is invisible for a while before its EXPIRED event.
             if not event.key or event.kind == EventKind.EXPIRED:
-                raise self._too_large("its entries were cleared or expired meanwhile")
-            former[event.key] = event.previous
-        return former
+                raise self._too_large_error("its entries were cleared or expired meanwhile")
+            previous_values[event.key] = event.previous
+        return previous_values
 
-    async def _changes(self) -> list[StreamEvent]:
+    async def _take_changes(self) -> list[StreamEvent]:
         """Returns the events between the transaction and the pages that were read after it, and marks those
         revisions as checked."""
-        spans = dict(self._spans)
-        self._spans.clear()
+        spans = dict(self._unchecked_spans)
+        self._unchecked_spans.clear()
         try:
-            return await self._events(spans) if spans else []
+            return await self._fetch_events(spans) if spans else []
         except (BadPosition, Compacted, Deleted) as error:
-            raise self._too_large("the history no longer shows what changed meanwhile") from error
+            raise self._too_large_error("the history no longer shows what changed meanwhile") from error
 
-    async def _events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
+    async def _fetch_events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
         watch = partial(self._port.watch, self._ref, key=self._key)
         # A first watch gets a start position for the partitions without a span.
         async with watch() as events:
-            now = events.position
-        if now is None or now.primitive != self._ref.only:
-            raise self._too_large("its primitive was deleted meanwhile")
-        marks = [mark_of(spans[at][0]) if at in spans else mark for at, mark in enumerate(now.marks)]
-        start = Position(now.cluster, now.primitive, tuple(marks))
-        ends = [spans[at][1] if at in spans else 0 for at in range(now.partitions)]
-        end = Position(now.cluster, now.primitive, tuple([one and mark_of(one) for one in ends]))
-        found: list[StreamEvent] = []
+            current_position = events.position
+        if current_position is None or current_position.primitive != self._ref.only:
+            raise self._too_large_error("its primitive was deleted meanwhile")
+        marks = [
+            make_watermark(spans[partition][0]) if partition in spans else mark
+            for partition, mark in enumerate(current_position.marks)
+        ]
+        start = Position(current_position.cluster, current_position.primitive, tuple(marks))
+        ends = [
+            spans[partition][1] if partition in spans else 0
+            for partition in range(current_position.partitions)
+        ]
+        end = Position(
+            current_position.cluster,
+            current_position.primitive,
+            tuple([revision and make_watermark(revision) for revision in ends]),
+        )
+        changes: list[StreamEvent] = []
         async with watch(after=start, previous=True, progress=True) as events:
             while not (events.position or start).covers(end):
                 event = await events.next()
                 if event.kind != PROGRESS and event.revision <= ends[event.partition]:
-                    found.append(event)
-        return found
+                    changes.append(event)
+        return changes
 
-    def _too_large(self, reason: str) -> TooLarge:
-        return too_large(self._name, reason)
+    def _too_large_error(self, reason: str) -> TooLarge:
+        return too_large_error(self._name, reason)
 
 
-async def known(answer: Answer | None) -> Answer | None:
+async def ready_answer(answer: Answer | None) -> Answer | None:
     """Wraps an answer that is already known in a coroutine. The answer is a page that came with the
     transaction, or None for a missing primitive."""
     return answer
 
 
 async def confirm_absence(
-    reading: Awaitable[Any], require_absence: Callable[[], Awaitable[Any]], *, is_condition: bool
+    read: Awaitable[Any], require_absence: Callable[[], Awaitable[Any]], *, is_condition: bool
 ) -> Any:
     """Runs a read of a missing primitive, which needs no cluster. Its result or error counts only once the
     transaction has found the primitive still missing."""
     try:
-        result = await reading
+        result = await read
     except Exception:
         await require_absence()
         raise
@@ -145,6 +160,6 @@ async def confirm_absence(
     return result
 
 
-def too_large(step: str, reason: str) -> TooLarge:
+def too_large_error(step: str, reason: str) -> TooLarge:
     """Returns the error for a step whose read is too large to be consistent with its transaction."""
     return TooLarge(f"{step} reads more than fits into its transaction, and {reason}: read less at once")

@@ -13,36 +13,41 @@ from typing import Any, Final, TypeVar
 
 from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
 from quorate.primitives.handles.gathering import Gathering, Request
-from quorate.primitives.handles.handle import ClientPort, awaited
+from quorate.primitives.handles.handle import ClientPort, call_and_await
 from quorate.primitives.handles.holding import Fence
 from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, is_condition, to_step
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.transactions.late_reads import LateReads, confirm_absence, known, too_large
+from quorate.primitives.transactions.late_reads import (
+    LateReads,
+    confirm_absence,
+    ready_answer,
+    too_large_error,
+)
 from quorate.primitives.types.map.machine import MapMachine, QueryOp
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.records import Answer, Type
-from quorate.primitives.wire.together import shown_name, split_name
+from quorate.primitives.wire.together import format_name, split_name
 from quorate.primitives.wire.transaction_records import (
     CALLS_MAX,
     FAILURE,
-    OF_NAME,
-    RUNS_A_CLASS,
+    NAME_LOOKUP,
+    USER_MACHINE_REASON,
     Part,
     Partition,
     PartKind,
     decode_outcomes,
     encode_parts,
+    find_refusal_reason,
     is_changed_by,
-    obstacle,
 )
 
 T = TypeVar("T")
 
 _NO_OPTIONS: Final[Mapping[str, Any]] = {}
-_OR_ACROSS: Final = "Or pass across_groups=True or --across-groups"
+_ACROSS_GROUPS_HINT: Final = "Or pass across_groups=True or --across-groups"
 
 
 class Pause:
@@ -60,7 +65,7 @@ class Pause:
         return (yield self)
 
 
-_FOR_ALL: Final = Pause()
+_WAIT_FOR_TRANSACTION: Final = Pause()
 
 
 class RunningStep:
@@ -71,64 +76,66 @@ class RunningStep:
         "_coroutine",
         "_failure",
         "_gathering",
-        "_given",
         "_has_asked",
         "_index",
         "_method",
         "_options",
         "_parent",
         "_port",
+        "_step_spec",
         "answers",
-        "asked",
         "branches",
         "correction",
         "error",
-        "expected",
-        "found",
-        "has_more",
+        "expected_queries",
+        "has_postponed_queries",
         "is_absent",
-        "is_across",
+        "is_across_groups",
         "is_overtaken",
+        "is_relevant_event",
         "key",
-        "late",
-        "matters",
+        "late_reads",
         "part",
+        "pending_request",
         "place",
         "ref",
+        "resolved",
         "result",
         "revision",
     )
 
-    def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:
-        """``given`` is a :class:`Step`, or a tuple of a method and its arguments. Raises TypeError or
+    def __init__(self, port: ClientPort, gathering: Gathering, index: int, step_spec: Any) -> None:
+        """``step_spec`` is a :class:`Step`, or a tuple of a method and its arguments. Raises TypeError or
         ValueError."""
         self._port: Final = port
         self._gathering: Final = gathering
         self._index: Final = index
-        self._given: Final = given
-        owner = getattr(given[0], "__self__", None) if type(given) is tuple and given else None
+        self._step_spec: Final = step_spec
+        owner = getattr(step_spec[0], "__self__", None) if type(step_spec) is tuple and step_spec else None
         self._options = _NO_OPTIONS
-        if owner is not None and callable(given[0]):
-            self._method, self._arguments = given[0], given[1:]
+        if owner is not None and callable(step_spec[0]):
+            self._method, self._arguments = step_spec[0], step_spec[1:]
         else:
-            step = to_step(given)
+            step = to_step(step_spec)
             owner, self._method, self._arguments = step.owner, step.method, step.arguments
             self._options = step.options
-        theirs = getattr(getattr(owner, "_port", None), "gathering", None)
-        if not isinstance(theirs, Gathering):
-            raise self.refusal("it is no method of a handle, a task or a grant, in the style of this client")
-        if theirs is not gathering:
-            raise self.refusal("it belongs to another client")
+        owner_gathering = getattr(getattr(owner, "_port", None), "gathering", None)
+        if not isinstance(owner_gathering, Gathering):
+            raise self.refusal_error(
+                "it is no method of a handle, a task or a grant, in the style of this client"
+            )
+        if owner_gathering is not gathering:
+            raise self.refusal_error("it belongs to another client")
         ref = getattr(owner, "_ref", None)
         if ref is None:
-            raise self.refusal("it concerns several locks: give a step for each")
+            raise self.refusal_error("it concerns several locks: give a step for each")
         self.ref: Final[Reference] = ref
         if OPERATIONS[self.ref.type].has_class:
-            raise self.refusal(RUNS_A_CLASS)
+            raise self.refusal_error(USER_MACHINE_REASON)
         self._coroutine: Coroutine[Any, Any, Any] | None = None
         self._failure: Exception | None = None
         """Why the transaction has not taken effect, once that is known."""
-        self.asked: Pause | None = None
+        self.pending_request: Pause | None = None
         """The request that the step's method is waiting for. None before the method has begun, and after it
         has ended."""
         self.part: Part | None = None
@@ -139,7 +146,7 @@ class RunningStep:
         """Whether the step reads a primitive that does not exist. Its call then only checks that the
         primitive is still missing."""
         self._has_asked = False
-        self.is_across = False
+        self.is_across_groups = False
         """Whether the step's transaction may span groups."""
         self.branches: list[RunningStep] | None = None
         """If the step uses several partitions: one branch step for each partition. The transaction sends the
@@ -150,20 +157,20 @@ class RunningStep:
         self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
         self._parent: RunningStep | None = None
         """For a branch that has not ended: the step that it belongs to."""
-        self.expected: tuple[tuple[int, list[Any]], ...] = ()
+        self.expected_queries: tuple[tuple[int, list[Any]], ...] = ()
         """The extra queries that follow the step's call in the transaction, each an operation with its
         arguments."""
         self.answers: tuple[Answer, ...] = ()
-        """The answers to the queries in ``expected``."""
-        self.has_more = False
+        """The answers to the queries in ``expected_queries``."""
+        self.has_postponed_queries = False
         """Whether the step has announced queries for which the transaction has no room."""
-        self.found: Resolved | None = None
+        self.resolved: Resolved | None = None
         """The primitive that the step's call was sent to."""
         self.revision = 0
         """The transaction's revision in the step's slot."""
-        self.late: LateReads | None = None
+        self.late_reads: LateReads | None = None
         """Tracks the pages that the step or its branches have read after the transaction."""
-        self.matters: Callable[[StreamEvent], bool] | None = None
+        self.is_relevant_event: Callable[[StreamEvent], bool] | None = None
         self.is_overtaken = False
         """Whether the step reads a primitive that a later step of the transaction changes."""
         self.result: Any = None
@@ -171,7 +178,7 @@ class RunningStep:
 
     @property
     def _step(self) -> Step[Any]:
-        return to_step(self._given)
+        return to_step(self._step_spec)
 
     # --- For the method -------------------------------------------------------------------------------
 
@@ -182,55 +189,57 @@ class RunningStep:
             raise InvariantViolation(f"{self._step} counts as a read, but sends a command")
         if self.part is not None:
             raise self._failure or RuntimeError(f"{self._step} needs a second command, which was not sent")
-        return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body, key)
+        return self._add_to_transaction(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body, key)
 
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None
     ) -> Awaitable[Any]:
         if self.is_absent:
             self.key, self._has_asked = key, True
-            return known(None)
-        part, found = self.part, self.found
+            return ready_answer(None)
+        part, resolved = self.part, self.resolved
         if part is None:
-            return self._join(op, PartKind.QUERY, args, body, key)
-        if part.kind != PartKind.QUERY or found is None:  # A key space completes its results at a revision.
-            return self.outside(partial(self._port.query, ref, op, args, body, key=key))
-        if self.answers and (op, args) in self.expected:
-            return known(self.answers[self.expected.index((op, args))])
-        whole = self._parent or self
-        if whole.late is None:
-            whole.late = LateReads(self._port, ref.fixed(found), part.op, str(self._step))
-        number = 0 if self.place is None else self.place[0]
+            return self._add_to_transaction(op, PartKind.QUERY, args, body, key)
+        if (
+            part.kind != PartKind.QUERY or resolved is None
+        ):  # A key space completes its results at a revision.
+            return self.call_outside(partial(self._port.query, ref, op, args, body, key=key))
+        if self.answers and (op, args) in self.expected_queries:
+            return ready_answer(self.answers[self.expected_queries.index((op, args))])
+        root_step = self._parent or self
+        if root_step.late_reads is None:
+            root_step.late_reads = LateReads(self._port, ref.bind_to(resolved), part.op, str(self._step))
+        partition = 0 if self.place is None else self.place[0]
         if key is not None:
-            number = self._port._locate(found, key)[1]
-        return self.outside(
-            partial(whole.late.query, op, args, body, number, self.revision, self.is_overtaken)
+            partition = self._port._locate(resolved, key)[1]
+        return self.call_outside(
+            partial(root_step.late_reads.query, op, args, body, partition, self.revision, self.is_overtaken)
         )
 
     @property
     def may_branch(self) -> bool:
-        is_whole = self.place is None and self.branches is None and not self.is_absent
-        return self.is_across and bool(self.ref.spread) and self.part is None and is_whole
+        is_unsplit = self.place is None and self.branches is None and not self.is_absent
+        return self.is_across_groups and bool(self.ref.spread) and self.part is None and is_unsplit
 
     def branch(
         self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
     ) -> Awaitable[list[T]]:
-        found = self.ref.last
-        if found is None:
+        resolved = self.ref.last
+        if resolved is None:
             raise InvariantViolation("a step branches before its name is resolved")
-        positions: dict[int, list[int]] = {number: [] for number in range(found.spread) if keys is None}
-        for at, key in enumerate(keys or ()):
-            positions.setdefault(self._port._locate(found, key)[1], []).append(at)
+        positions: dict[int, list[int]] = {number: [] for number in range(resolved.spread) if keys is None}
+        for index, key in enumerate(keys or ()):
+            positions.setdefault(self._port._locate(resolved, key)[1], []).append(index)
         self.branches = []
-        for number, own in positions.items():
-            branch = RunningStep(self._port, self._gathering, self._index, self._given)
-            branch._method, branch._arguments = awaited, (call, number, own)
-            branch._options, branch.place = _NO_OPTIONS, (number, found.spread)
-            branch._parent, branch.is_across = self, True
+        for partition, key_indexes in positions.items():
+            branch = RunningStep(self._port, self._gathering, self._index, self._step_spec)
+            branch._method, branch._arguments = call_and_await, (call, partition, key_indexes)
+            branch._options, branch.place = _NO_OPTIONS, (partition, resolved.spread)
+            branch._parent, branch.is_across_groups = self, True
             self.branches.append(branch)
-        return _FOR_ALL
+        return _WAIT_FOR_TRANSACTION
 
-    def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def call_outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         if self._failure is not None:
             raise self._failure
         return Pause(call)
@@ -239,38 +248,44 @@ class RunningStep:
         self.correction = correction
 
     def expect(self, op: int, args: list[Any]) -> None:
-        self.expected = (*self.expected, (op, args))
+        self.expected_queries = (*self.expected_queries, (op, args))
 
     def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
-        self.matters = matters
+        self.is_relevant_event = matters
 
     def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
-        return None if self.late is None else self.outside(partial(self.late.former_values, keys))
+        return (
+            None
+            if self.late_reads is None
+            else self.call_outside(partial(self.late_reads.read_previous_values, keys))
+        )
 
-    def refusal(self, reason: str) -> Exception:
+    def refusal_error(self, reason: str) -> Exception:
         return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
 
-    def unmet(self) -> NotApplied:
-        return ConditionFailed(self._stopped("did not meet its condition"), self._index)
+    def condition_error(self) -> NotApplied:
+        return ConditionFailed(self._format_failure("did not meet its condition"), self._index)
 
-    def _stopped(self, how: str) -> str:
+    def _format_failure(self, outcome: str) -> str:
         """Returns the error message for a transaction that this step has made fail."""
-        return f"step {self._index + 1}, {self._step}, {how}; no step took effect"
+        return f"step {self._index + 1}, {self._step}, {outcome}; no step took effect"
 
-    def _join(self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None) -> Pause:
+    def _add_to_transaction(
+        self, op: int, kind: int, args: list[Any], body: bytes, key: bytes | None
+    ) -> Pause:
         if self.branches is not None:
             raise self._failure or RuntimeError(f"{self._step} needs a second request, which was not sent")
         self.key = key
         self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body, None))
-        return _FOR_ALL
+        return _WAIT_FOR_TRANSACTION
 
     def _require_absence(self) -> Awaitable[Any]:
         if not self._has_asked:
-            return known(None)
-        ref, self.expected = self.ref, ()
+            return ready_answer(None)
+        ref, self.expected_queries = self.ref, ()
         args = [ref.namespace, ref.name, ref.type]
-        self.part = Part(OF_NAME, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, args, b"")
-        return _FOR_ALL
+        self.part = Part(NAME_LOOKUP, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, args, b"")
+        return _WAIT_FOR_TRANSACTION
 
     # --- For the transaction --------------------------------------------------------------------------
 
@@ -288,9 +303,13 @@ class RunningStep:
     def renew(self) -> RunningStep:
         """Abandons this read step, and returns a copy of it that has not begun."""
         self.give_up()
-        made = RunningStep(self._port, self._gathering, self._index, self._given)
-        made._arguments, made._options, made.is_across = self._arguments, self._options, self.is_across
-        return made
+        fresh_step = RunningStep(self._port, self._gathering, self._index, self._step_spec)
+        fresh_step._arguments, fresh_step._options, fresh_step.is_across_groups = (
+            self._arguments,
+            self._options,
+            self.is_across_groups,
+        )
+        return fresh_step
 
     @property
     def is_check(self) -> bool:
@@ -302,45 +321,47 @@ class RunningStep:
     def outside_call(self) -> Callable[[], Awaitable[Any]] | None:
         """The call that the step's method is waiting for, if that call is sent separately from the
         transaction. Otherwise None."""
-        return None if self.asked is None else self.asked.outside
+        return None if self.pending_request is None else self.pending_request.outside
 
     def begin(self) -> None:
         """Starts the step's method, and runs it until it makes a request or ends. Does nothing if it has
         already been started."""
         if self._coroutine is None:
-            if any(isinstance(one, Iterator) for one in (*self._arguments, *self._options.values())):
-                self._keep_items()
+            if any(
+                isinstance(argument, Iterator) for argument in (*self._arguments, *self._options.values())
+            ):
+                self._materialize_iterators()
             method, arguments = self._method, self._arguments
             coroutine = method(*arguments, **self._options) if self._options else method(*arguments)
             if type(coroutine) is not CoroutineType:
-                raise self.refusal("it returns no single answer of the cluster")
+                raise self.refusal_error("it returns no single answer of the cluster")
             if self.is_absent:
                 coroutine = confirm_absence(
                     coroutine, self._require_absence, is_condition=is_condition(method)
                 )
             self._coroutine = coroutine
-            self.go_on(None)
+            self.resume(None)
 
-    def _keep_items(self) -> None:
+    def _materialize_iterators(self) -> None:
         """Turns the iterators among a read's arguments into lists, so that :meth:`renew` can use the
         arguments again."""
         if self.is_read:
-            self._arguments = tuple([_listed(one) for one in self._arguments])
-            self._options = {name: _listed(one) for name, one in self._options.items()}
+            self._arguments = tuple([_materialize(one) for one in self._arguments])
+            self._options = {name: _materialize(one) for name, one in self._options.items()}
 
-    def go_on(self, answer: Any, error: Exception | None = None) -> None:
+    def resume(self, answer: Any, error: Exception | None = None) -> None:
         """Resumes the step's method with ``answer``, or raises ``error`` in it. The method runs until it
         makes its next request, or ends."""
         coroutine, gathering = self._coroutine, self._gathering
         if coroutine is None:
             raise InvariantViolation("a step goes on before it has begun")
-        self.asked, gathering.step = None, self
+        self.pending_request, gathering.step = None, self
         try:
-            asked = coroutine.send(answer) if error is None else coroutine.throw(error)
-            if not isinstance(asked, Pause):
+            pause = coroutine.send(answer) if error is None else coroutine.throw(error)
+            if not isinstance(pause, Pause):
                 coroutine.close()
-                raise self.refusal("it waits for something else than its answer")
-            self.asked = asked
+                raise self.refusal_error("it waits for something else than its answer")
+            self.pending_request = pause
         except StopIteration as end:
             self.result = end.value
         except Exception as raised:
@@ -348,25 +369,27 @@ class RunningStep:
         finally:
             gathering.step = None
 
-    def merge(self) -> None:
+    def merge_branches(self) -> None:
         """Resumes the step's method with the results of its branches, if it has any."""
         if self.branches is not None:
-            for ended in self.branches:
-                ended._parent = None  # Breaks the reference cycle, so that no garbage collection is needed.
+            for ended_branch in self.branches:
+                ended_branch._parent = (
+                    None  # Breaks the reference cycle, so that no garbage collection is needed.
+                )
             errors = [branch.error for branch in self.branches if branch.error is not None]
-            self.go_on([branch.result for branch in self.branches], errors[0] if errors else None)
+            self.resume([branch.result for branch in self.branches], errors[0] if errors else None)
 
     def fail(self, answer: Answer) -> NotApplied:
         """Resumes the step's method with the answer that has made the transaction fail. Returns the error for
         the transaction's caller."""
-        failure = self._failure = self.unmet()
+        failure = self._failure = self.condition_error()
         if answer.code == Code.CONDITION:
-            self.go_on(answer)
+            self.resume(answer)
         else:
             text = answer.result.decode(errors="replace") or f"refused with code {answer.code}"
-            self.go_on(None, ERRORS.get(answer.code, QuorateError)(text))
+            self.resume(None, ERRORS.get(answer.code, QuorateError)(text))
         if self.error is not None and self.error is not failure:
-            failure = NotApplied(self._stopped(f"failed: {self.error}"), self._index)
+            failure = NotApplied(self._format_failure(f"failed: {self.error}"), self._index)
             failure.__cause__ = self.error
         return failure
 
@@ -376,38 +399,40 @@ class RunningStep:
         self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
         for branch in self.branches or ():
             branch.give_up()
-        while self.asked is not None:
-            self.go_on(None, self._failure)
+        while self.pending_request is not None:
+            self.resume(None, self._failure)
 
 
-def _listed(argument: Any) -> Any:
+def _materialize(argument: Any) -> Any:
     return list(argument) if isinstance(argument, Iterator) else argument
 
 
-def running_steps(port: ClientPort, given: Sequence[Any], across_groups: bool) -> list[RunningStep]:
+def build_running_steps(
+    port: ClientPort, step_specs: Sequence[Any], across_groups: bool
+) -> list[RunningStep]:
     """Wraps each step in a :class:`RunningStep`. Raises TypeError, ValueError or TooLarge unless the steps
     can form one transaction."""
-    if len(given) > CALLS_MAX:
-        raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
+    if len(step_specs) > CALLS_MAX:
+        raise TooLarge(f"a transaction of {len(step_specs)} steps; at most {CALLS_MAX} are allowed")
     gathering = port.gathering
-    steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(given)]
+    steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(step_specs)]
     for running in steps:
-        running.is_across = across_groups
+        running.is_across_groups = across_groups
     for running in steps[1:]:
         if across_groups and running.ref.namespace != steps[0].ref.namespace:
-            raise running.refusal(
+            raise running.refusal_error(
                 f"its namespace is {running.ref.namespace!r}, and that of step 1 is "
                 f"{steps[0].ref.namespace!r}: make a transaction for each"
             )
-        if not across_groups and _place(running.ref) != _place(steps[0].ref):
-            raise running.refusal(
-                f"it is not co-located with {shown_name(steps[0].ref.name)}: open both by "
-                f"client.together(key) or with --together KEY, with the same key and namespace. {_OR_ACROSS}"
+        if not across_groups and _colocation_key(running.ref) != _colocation_key(steps[0].ref):
+            raise running.refusal_error(
+                f"it is not co-located with {format_name(steps[0].ref.name)}: open both by "
+                f"client.together(key) or with --together KEY, with the same key and namespace. {_ACROSS_GROUPS_HINT}"
             )
     return steps
 
 
-def _place(ref: Reference) -> tuple[str, str | None, str]:
+def _colocation_key(ref: Reference) -> tuple[str, str | None, str]:
     """Returns a key that is equal for primitives that share a slot in every cluster."""
     key, name = split_name(ref.name)
     return ref.namespace, key, name if key is None else ""
@@ -418,7 +443,7 @@ def are_resolved(steps: list[RunningStep]) -> bool:
     return all(running.ref.primitive is not None for running in steps)
 
 
-def begin(steps: list[RunningStep]) -> RunningStep | None:
+def start_methods(steps: list[RunningStep]) -> RunningStep | None:
     """Runs the steps' methods up to their requests, one after the other. If a step must first read something
     outside the transaction, returns that step; call this again after the read. Otherwise returns None. Raises
     a method's error, and NotApplied if a method returns False without making a request."""
@@ -428,10 +453,10 @@ def begin(steps: list[RunningStep]) -> RunningStep | None:
             return running
         if running.error is not None:
             raise running.error
-        if running.asked is None and running.result is False:
-            raise running.unmet()
-        if running.branches is not None and (reading := begin(running.branches)) is not None:
-            return reading
+        if running.pending_request is None and running.result is False:
+            raise running.condition_error()
+        if running.branches is not None and (reading_step := start_methods(running.branches)) is not None:
+            return reading_step
     return None
 
 
@@ -443,61 +468,61 @@ def _common_key(steps: list[RunningStep]) -> bytes | None:
         return None
     for running in steps:
         if running.key is None or running.key != steps[0].key:
-            raise running.refusal(
+            raise running.refusal_error(
                 "its keys are spread over partitions in several groups, so each step must name the same "
                 "single key. For more, open it by client.together(key), or with pinned=True; on the command "
-                f"line, use --together KEY. {_OR_ACROSS}"
+                f"line, use --together KEY. {_ACROSS_GROUPS_HINT}"
             )
     return steps[0].key
 
 
-def request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
+def build_request(port: ClientPort, steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
     """Builds the single-slot transaction for the waiting steps. Returns its slot, its body, and whether it
     grants something. Returns None if a primitive has to be looked up or created first."""
     parts: list[Part] = []
-    first, key = steps[0].ref.last, _common_key(steps)
+    first_resolved, key = steps[0].ref.last, _common_key(steps)
     partition: Partition | None = None
     if steps[0].is_absent:
         slot = port._slot_of_name(steps[0].ref)
         if key is not None and not all(running.is_absent for running in steps):
             return None
-    elif first is None:
+    elif first_resolved is None:
         return None
     elif key is None:
-        slot = first.primitive.slot
-    elif any(running.is_absent or running.ref.primitive != first.primitive for running in steps):
+        slot = first_resolved.primitive.slot
+    elif any(running.is_absent or running.ref.primitive != first_resolved.primitive for running in steps):
         return None  # One of the handles remembers a deleted primitive.
     else:
-        slot, number = port._locate(first, key)
-        partition = Partition(first.primitive.slot, number)
+        slot, number = port._locate(first_resolved, key)
+        partition = Partition(first_resolved.primitive.slot, number)
     for running in steps:
-        primitive, asked = running.ref.primitive, running.part
-        if asked is None:
+        primitive, step_part = running.ref.primitive, running.part
+        if step_part is None:
             raise InvariantViolation("a step waits without a request")
         if running.is_absent:
-            parts.append(asked)
+            parts.append(step_part)
             continue
         if primitive is None:
             return None
-        part = tuple.__new__(Part, (primitive.revision, *asked[1:-1], partition))
-        reason = obstacle(OPERATIONS[part.type], part, parts)
+        part = tuple.__new__(Part, (primitive.revision, *step_part[1:-1], partition))
+        reason = find_refusal_reason(OPERATIONS[part.type], part, parts)
         if reason:
-            raise running.refusal(reason)
+            raise running.refusal_error(reason)
         parts.append(part)
-    body, grants = encoded(steps, parts)
+    body, grants = encode_steps(steps, parts)
     return slot, body, grants
 
 
-def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
+def encode_steps(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
     """Encodes the calls of one slot's steps. Returns the body, and whether the calls grant something."""
     calls: list[Part] = []
-    for at, running in enumerate(steps):
-        part, running.found = parts[at], running.ref.last
-        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[at + 1 :])
-        if running.is_overtaken and running.has_more:
-            raise too_large(str(running._step), "a later step changes what it reads")
+    for index, running in enumerate(steps):
+        part, running.resolved = parts[index], running.ref.last
+        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[index + 1 :])
+        if running.is_overtaken and running.has_postponed_queries:
+            raise too_large_error(str(running._step), "a later step changes what it reads")
         calls.append(part)
-        for op, args in running.expected:
+        for op, args in running.expected_queries:
             calls.append(Part(part.created, part.type, op, PartKind.QUERY, args, b"", part.partition))
     if len(calls) > CALLS_MAX:
         raise TooLarge(f"the steps need {len(calls)} calls in one slot; at most {CALLS_MAX} are allowed")
@@ -507,71 +532,79 @@ def encoded(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bool]:
 def postpone_expected(steps: list[RunningStep]) -> bool:
     """Makes a transaction smaller by postponing the extra queries that its steps have announced until after
     it. Returns False if there are no such queries."""
-    expecting = [running for running in steps if running.expected and not running.has_more]
-    for running in expecting:
-        running.expected, running.has_more = (), True
-    if any(one.is_across and (one.is_spread or _place(one.ref) != _place(steps[0].ref)) for one in steps):
-        for running in {(one.ref.name, one.place): one for one in expecting}.values():
+    steps_with_queries = [
+        running for running in steps if running.expected_queries and not running.has_postponed_queries
+    ]
+    for running in steps_with_queries:
+        running.expected_queries, running.has_postponed_queries = (), True
+    if any(
+        step.is_across_groups
+        and (step.is_spread or _colocation_key(step.ref) != _colocation_key(steps[0].ref))
+        for step in steps
+    ):
+        for running in {(step.ref.name, step.place): step for step in steps_with_queries}.values():
             if running.ref.type in (MapMachine.TYPE, SortedMapMachine.TYPE):
                 # A SIZE query reserves all keys. Otherwise the keys of the postponed queries could change
                 # while other slots commit.
                 running.expect(QueryOp.SIZE, [])
-    return bool(expecting)
+    return bool(steps_with_queries)
 
 
 def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
     """Returns the index of the step that has made a slot's transaction fail, and that step's answer code."""
-    call, code = FAILURE.unpack_from(answer.result)
-    return [at for at, running in enumerate(steps) for _ in range(1 + len(running.expected))][call], code
+    call_index, code = FAILURE.unpack_from(answer.result)
+    return [index for index, running in enumerate(steps) for _ in range(1 + len(running.expected_queries))][
+        call_index
+    ], code
 
 
-def is_deleted(answer: Answer) -> bool:
+def failed_by_deletion(answer: Answer) -> bool:
     """Whether a slot's transaction has failed because a primitive was deleted meanwhile."""
     return (answer.result[1] if answer.code == Code.CONDITION else answer.code) == Code.UNKNOWN_PRIMITIVE
 
 
-def is_created(steps: list[RunningStep], answer: Answer) -> bool:
+def failed_by_creation(steps: list[RunningStep], answer: Answer) -> bool:
     """Returns whether a slot's transaction has failed because a primitive that a step had found missing has
     been created since."""
     if answer.code != Code.CONDITION:
         return False
-    at, code = failure_of(steps, answer)
-    return code == Code.CONDITION and steps[at].is_absent
+    index, code = failure_of(steps, answer)
+    return code == Code.CONDITION and steps[index].is_absent
 
 
-def finish(steps: list[RunningStep], answer: Answer) -> None:
+def deliver_answers(steps: list[RunningStep], answer: Answer) -> None:
     """Resumes each step's method with its answer. It never waits in between, so that a cancellation cannot
     keep a grant from reaching its caller."""
     if answer.code != Code.OK:
-        at, code = failure_of(steps, answer)
-        raise steps[at].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
+        index, code = failure_of(steps, answer)
+        raise steps[index].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
     outcomes = decode_outcomes(answer.result)
     answers: list[Answer] = [
-        tuple.__new__(Answer, (one.code, answer.revision, one.result)) for one in outcomes
+        tuple.__new__(Answer, (outcome.code, answer.revision, outcome.result)) for outcome in outcomes
     ]
-    if len(answers) != sum(1 + len(running.expected) for running in steps):
+    if len(answers) != sum(1 + len(running.expected_queries) for running in steps):
         raise InvariantViolation(f"{len(answers)} answers to {len(steps)} steps")
-    at = 0
+    index = 0
     for running in steps:
-        end, running.revision = at + 1 + len(running.expected), answer.revision
-        if running.expected:
-            running.answers = tuple(answers[at + 1 : end])
-        running.go_on(answers[at])
-        at = end
+        end, running.revision = index + 1 + len(running.expected_queries), answer.revision
+        if running.expected_queries:
+            running.answers = tuple(answers[index + 1 : end])
+        running.resume(answers[index])
+        index = end
 
 
 def waiting(steps: list[RunningStep]) -> list[RunningStep]:
     """Returns the steps whose methods have not ended. A step with branches is replaced by its waiting
     branches."""
-    found: list[RunningStep] = []
+    waiting_steps: list[RunningStep] = []
     for running in steps:
         if running.branches is not None:
-            found += waiting(running.branches)
-        elif running.asked is not None:
-            found.append(running)
-    return found
+            waiting_steps += waiting(running.branches)
+        elif running.pending_request is not None:
+            waiting_steps.append(running)
+    return waiting_steps
 
 
-def results(steps: list[RunningStep]) -> tuple[Any, ...]:
+def collect_results(steps: list[RunningStep]) -> tuple[Any, ...]:
     """Returns each step's result, or its error if its method raised one."""
     return tuple([running.result if running.error is None else running.error for running in steps])

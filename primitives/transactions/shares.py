@@ -9,18 +9,18 @@ from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.reference import Resolved
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.registry import machines
-from quorate.primitives.transactions.running_steps import RunningStep, encoded
-from quorate.primitives.wire.attempt_records import Share
+from quorate.primitives.transactions.running_steps import RunningStep, encode_steps
+from quorate.primitives.wire.attempt_records import SlotSteps
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import Answer
-from quorate.primitives.wire.together import SEPARATOR, shown_name
-from quorate.primitives.wire.transaction_records import Part, Partition, obstacle
+from quorate.primitives.wire.together import SEPARATOR, format_name
+from quorate.primitives.wire.transaction_records import Part, Partition, find_refusal_reason
 
-_LOCKS: Final = frozenset(type_ for type_, machine in machines().items() if machine.HOLDS_ONLY)
+_LOCK_TYPES: Final = frozenset(type_ for type_, machine in machines().items() if machine.HOLDS_ONLY)
 
 
-class Shares:
+class StepsBySlot:
     """The steps of a transaction across groups, grouped by slot, in the order in which the client reserves
     the slots."""
 
@@ -28,73 +28,73 @@ class Shares:
 
     def __init__(self) -> None:
         self.steps: Final[list[list[RunningStep]]] = []
-        self.encoded: Final[list[Share]] = []
+        self.encoded: Final[list[SlotSteps]] = []
 
-    def answered(self, answers: list[Answer]) -> list[tuple[list[RunningStep], Answer]]:
+    def pair_with_answers(self, answers: list[Answer]) -> list[tuple[list[RunningStep], Answer]]:
         """Pairs steps with their slot's answer. After a failure, returns only the slot that has failed."""
         if answers[-1].code != Code.OK:
             return [(self.steps[len(answers) - 1], answers[-1])]
-        return [(self.steps[at], answer) for at, answer in enumerate(answers)]
+        return [(self.steps[index], answer) for index, answer in enumerate(answers)]
 
 
-def divide(port: ClientPort, steps: list[RunningStep], slots_max: int) -> Shares | None:
+def divide_by_slot(port: ClientPort, steps: list[RunningStep], slots_max: int) -> StepsBySlot | None:
     """Groups the steps by slot, and encodes each slot's steps. Returns None if a primitive has to be looked
     up or created first. Raises ValueError or TooLarge."""
     by_slot: dict[int, tuple[list[RunningStep], list[Part]]] = {}
     by_primitive: dict[PrimitiveId, list[Part]] = {}
     for running in steps:
-        found, asked = running.ref.last, running.part
-        if asked is None:
+        resolved, step_part = running.ref.last, running.part
+        if step_part is None:
             raise InvariantViolation("a step waits without a request")
         if running.is_absent:
-            own, parts = by_slot.setdefault(port._slot_of_name(running.ref), ([], []))
-            own.append(running)
-            parts.append(asked)
+            slot_steps, parts = by_slot.setdefault(port._slot_of_name(running.ref), ([], []))
+            slot_steps.append(running)
+            parts.append(step_part)
             continue
-        if found is None or running.ref.primitive is None:
+        if resolved is None or running.ref.primitive is None:
             return None
         # Conflicts between steps are checked by primitive, not by slot, so that a refusal does not depend on
         # how the cluster hashes the keys.
-        earlier = by_primitive.setdefault(found.primitive, [])
-        if reason := obstacle(OPERATIONS[asked.type], asked, earlier):
-            raise running.refusal(reason)
-        earlier.append(asked)
-        slot, partition = _place(port, running, found)
-        own, parts = by_slot.setdefault(slot, ([], []))
-        own.append(running)
-        parts.append(tuple.__new__(Part, (found.primitive.revision, *asked[1:-1], partition)))
+        earlier_parts = by_primitive.setdefault(resolved.primitive, [])
+        if reason := find_refusal_reason(OPERATIONS[step_part.type], step_part, earlier_parts):
+            raise running.refusal_error(reason)
+        earlier_parts.append(step_part)
+        slot, partition = _locate_step(port, running, resolved)
+        slot_steps, parts = by_slot.setdefault(slot, ([], []))
+        slot_steps.append(running)
+        parts.append(tuple.__new__(Part, (resolved.primitive.revision, *step_part[1:-1], partition)))
     if len(by_slot) > slots_max:
         raise TooLarge(f"a transaction over {len(by_slot)} slots; at most {slots_max} are allowed")
-    shares, size = Shares(), 0
-    for _, slot in sorted([(_goes_last(share[0]), slot) for slot, share in by_slot.items()]):
-        own, parts = by_slot[slot]
-        body, grants = encoded(own, parts)
-        shares.steps.append(own)
-        shares.encoded.append(tuple.__new__(Share, (slot, body, grants)))
+    shares, size = StepsBySlot(), 0
+    for _, slot in sorted([(_should_reserve_last(share[0]), slot) for slot, share in by_slot.items()]):
+        slot_steps, parts = by_slot[slot]
+        body, grants = encode_steps(slot_steps, parts)
+        shares.steps.append(slot_steps)
+        shares.encoded.append(tuple.__new__(SlotSteps, (slot, body, grants)))
         size += len(body)
     if size > REQUEST_BYTES_MAX:
         raise TooLarge(f"a transaction of {size} bytes; at most {REQUEST_BYTES_MAX} are allowed")
     return shares
 
 
-def _place(port: ClientPort, running: RunningStep, found: Resolved) -> tuple[int, Partition | None]:
+def _locate_step(port: ClientPort, running: RunningStep, resolved: Resolved) -> tuple[int, Partition | None]:
     if running.place is not None:
         number, count = running.place
-        if count != found.spread:
-            name = shown_name(running.ref.name)
+        if count != resolved.spread:
+            name = format_name(running.ref.name)
             raise Deleted(f"{name} was deleted, and now exists with other partitions; repeat the call")
-        slot = port._slot_of(found, number)
-    elif not found.spread:
-        return found.primitive.slot, None
+        slot = port._slot_of(resolved, number)
+    elif not resolved.spread:
+        return resolved.primitive.slot, None
     elif running.key is not None:
-        slot, number = port._locate(found, running.key)
+        slot, number = port._locate(resolved, running.key)
     else:
-        raise running.refusal("with partitions it needs several commands: give a step for each key")
-    return slot, tuple.__new__(Partition, (found.primitive.slot, number))
+        raise running.refusal_error("with partitions it needs several commands: give a step for each key")
+    return slot, tuple.__new__(Partition, (resolved.primitive.slot, number))
 
 
-def _goes_last(steps: list[RunningStep]) -> bool:
+def _should_reserve_last(steps: list[RunningStep]) -> bool:
     """Returns whether the slot of these steps is reserved last. A slot with only locks is, so that the locks
     are not reserved while another group is down. A lock that is co-located with data does not count:
     transactions would reserve its slot in different orders, and wait for each other."""
-    return all(one.ref.type in _LOCKS and SEPARATOR not in one.ref.name for one in steps)
+    return all(step.ref.type in _LOCK_TYPES and SEPARATOR not in step.ref.name for step in steps)

@@ -18,36 +18,36 @@ if TYPE_CHECKING:
 
 _U32: Final = struct.Struct(">I")
 _U64: Final = struct.Struct(">Q")
-_LARGE: Final = 0x40
+_LARGE_FIRST_BYTE: Final = 0x40
 """A number of 8 bytes that begins with this byte or a higher one needs more than 62 bits."""
 
 
-def u16_at(data: bytes, at: int) -> int:
-    """Decodes the big-endian unsigned 16-bit integer at offset ``at``."""
-    high: i64 = data[at]
-    return high << 8 | data[at + 1]
+def u16_at(data: bytes, offset: int) -> int:
+    """Decodes the big-endian unsigned 16-bit integer at offset ``offset``."""
+    high: i64 = data[offset]
+    return high << 8 | data[offset + 1]
 
 
 _IS_INTERPRETED: Final = isinstance(u16_at, FunctionType)
 
 
-def u32_at(data: bytes, at: int) -> int:
-    """Decodes the big-endian unsigned 32-bit integer at offset ``at``."""
+def u32_at(data: bytes, offset: int) -> int:
+    """Decodes the big-endian unsigned 32-bit integer at offset ``offset``."""
     if _IS_INTERPRETED:
-        found: int = _U32.unpack_from(data, at)[0]
-        return found
-    return _four_bytes(data, at)
+        number: int = _U32.unpack_from(data, offset)[0]
+        return number
+    return _read_four_bytes(data, offset)
 
 
-def u64_at(data: bytes, at: int) -> int:
-    """Decodes the big-endian unsigned 64-bit integer at offset ``at``."""
-    if _IS_INTERPRETED or data[at] >= _LARGE:
-        found: int = _U64.unpack_from(data, at)[0]
-        return found
-    first: i64 = at
-    return _four_bytes(data, first) << 32 | _four_bytes(data, first + 4)
+def u64_at(data: bytes, offset: int) -> int:
+    """Decodes the big-endian unsigned 64-bit integer at offset ``offset``."""
+    if _IS_INTERPRETED or data[offset] >= _LARGE_FIRST_BYTE:
+        number: int = _U64.unpack_from(data, offset)[0]
+        return number
+    native_offset: i64 = offset
+    return _read_four_bytes(data, native_offset) << 32 | _read_four_bytes(data, native_offset + 4)
 
 
-def _four_bytes(data: bytes, at: i64) -> i64:
-    number: i64 = data[at]
-    return ((number << 8 | data[at + 1]) << 8 | data[at + 2]) << 8 | data[at + 3]
+def _read_four_bytes(data: bytes, offset: i64) -> i64:
+    number: i64 = data[offset]
+    return ((number << 8 | data[offset + 1]) << 8 | data[offset + 2]) << 8 | data[offset + 3]

@@ -21,31 +21,31 @@ def to_seconds(duration: Any) -> Any:
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
-def to_ttl_ms(ttl: Duration | None, what: str = "ttl") -> int:
+def to_ttl_ms(ttl: Duration | None, argument_name: str = "ttl") -> int:
     """Converts a time to live from seconds to milliseconds, rounding up. Returns 0 for None.
 
     Raises TypeError or ValueError unless ``ttl`` is a number above 0 and the result is at most
-    ``TTL_MS_MAX``. ``what`` is the argument's name in the error message.
+    ``TTL_MS_MAX``. ``argument_name`` is the argument's name in the error message.
     """
     if ttl is None:
         return 0
     ttl = to_seconds(ttl)
     if type(ttl) is not int and type(ttl) is not float:
-        raise TypeError(f"{what} is a number of seconds, not {type(ttl).__name__}")
+        raise TypeError(f"{argument_name} is a number of seconds, not {type(ttl).__name__}")
     if not 0 < ttl <= TTL_MS_MAX // 1000:
-        raise ValueError(f"{what} is above 0 and at most {TTL_MS_MAX // 1000} seconds, not {ttl}")
+        raise ValueError(f"{argument_name} is above 0 and at most {TTL_MS_MAX // 1000} seconds, not {ttl}")
     return math.ceil(ttl * 1000)
 
 
-def to_ms(seconds: Duration, what: str) -> int:
+def to_ms(seconds: Duration, argument_name: str) -> int:
     """Converts a duration from seconds to milliseconds, rounding up.
 
     Raises TypeError or ValueError unless ``seconds`` is a number and the result is 0 to ``TTL_MS_MAX``.
-    ``what`` is the argument's name in the error message.
+    ``argument_name`` is the argument's name in the error message.
     """
     seconds = to_seconds(seconds)
     if type(seconds) is not int and type(seconds) is not float:
-        raise TypeError(f"{what} is a number of seconds, not {type(seconds).__name__}")
+        raise TypeError(f"{argument_name} is a number of seconds, not {type(seconds).__name__}")
     if not 0 <= seconds <= TTL_MS_MAX // 1000:
-        raise ValueError(f"{what} is 0 to {TTL_MS_MAX // 1000} seconds, not {seconds}")
+        raise ValueError(f"{argument_name} is 0 to {TTL_MS_MAX // 1000} seconds, not {seconds}")
     return math.ceil(seconds * 1000)

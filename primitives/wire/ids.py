@@ -19,7 +19,7 @@ SYSTEM_GROUP: Final = GroupId(0)
 GROUP_SLOT: Final = SlotId(0xFFFF)
 """The pseudo slot of rows that belong to the whole group and not to a slot. No key hashes to it."""
 
-_PRIMITIVE: Final = struct.Struct(">HQ")
+_PRIMITIVE_ID_STRUCT: Final = struct.Struct(">HQ")
 
 
 class PrimitiveId(NamedTuple):
@@ -30,12 +30,12 @@ class PrimitiveId(NamedTuple):
 
     def to_bytes(self) -> bytes:
         """Encodes the id in ten bytes that sort by slot, then by the revision of creation."""
-        return _PRIMITIVE.pack(self.slot, self.revision)
+        return _PRIMITIVE_ID_STRUCT.pack(self.slot, self.revision)
 
     @classmethod
     def from_bytes(cls, data: bytes) -> PrimitiveId:
         """Decodes what :meth:`to_bytes` returned."""
-        slot, revision = _PRIMITIVE.unpack(data)
+        slot, revision = _PRIMITIVE_ID_STRUCT.unpack(data)
         return cls(SlotId(slot), Revision(revision))
 
 

@@ -40,12 +40,12 @@ BATCH_ANSWER_BYTES_MAX: Final = 32 * 1024
 """Once the answers of a batch exceed this size, its remaining commands are refused, so that the answers fit
 into a frame."""
 
-ROWS_A_COMMAND_MAX: Final = 1000
+ROWS_PER_COMMAND_MAX: Final = 1000
 ANSWERS_STORED_MAX: Final = 32_768
 """The maximum number of unacknowledged answers that a group stores for one session in one slot."""
-FORMER_ANSWERS_STORED_MAX: Final = 1024
+LEGACY_ANSWERS_STORED_MAX: Final = 1024
 """Replaces ``ANSWERS_STORED_MAX`` below feature level 12."""
-SESSIONS_A_GROUP_MAX: Final = 100_000
+SESSIONS_PER_GROUP_MAX: Final = 100_000
 LARGE_BYTES: Final = 8 * 1024
 """A command of at least this size counts as large: a busy leader lets small commands overtake it, and its
 client waits longer for the answer."""
@@ -61,7 +61,7 @@ SESSION_TIMEOUT_MS_MAX: Final = 3_600_000
 ELECTION_MS: Final = 500
 """The default election timeout, which is also the minimum."""
 ELECTION_MS_MAX: Final = 10_000
-LOOK_MS: Final = 30_000
+IDLE_CHECK_INTERVAL_MS: Final = 30_000
 """How often a group checks whether a lock, read-write lock or election is in use."""
 LOCK_IDLE_MS: Final = 30_000
 """How long an unused lock or read-write lock is kept after the check that found it idle."""
@@ -77,4 +77,4 @@ WATCH_CREDIT_MAX: Final = 1 << 40
 """The largest flow-control credit, in bytes of events, that a client may give a node for a watch."""
 PUT_MANY_MAX: Final = 160
 """The maximum number of entries that one command may set. An entry touches up to six rows if it replaces an
-expired entry whose row is still stored, and the total must not exceed ``ROWS_A_COMMAND_MAX``."""
+expired entry whose row is still stored, and the total must not exceed ``ROWS_PER_COMMAND_MAX``."""

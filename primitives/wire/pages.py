@@ -15,7 +15,7 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-_ROW: Final = struct.Struct(">HI")
+_ROW_HEADER: Final = struct.Struct(">HI")
 _LENGTH: Final = struct.Struct(">I")
 _MISSING: Final = 0xFFFFFFFF
 _MISSING_BYTES: Final = _LENGTH.pack(_MISSING)
@@ -27,11 +27,11 @@ def encode_page(rows: Iterable[tuple[bytes, bytes]], rows_max: int, bytes_max: i
     parts = [b"\x00"]
     size = 0
     for count, (key, content) in enumerate(rows):
-        size += _ROW.size + len(key) + len(content)
+        size += _ROW_HEADER.size + len(key) + len(content)
         if count and (count == rows_max or size > bytes_max):
             parts[0] = b"\x01"
             break
-        parts += (_ROW.pack(len(key), len(content)), key, content)
+        parts += (_ROW_HEADER.pack(len(key), len(content)), key, content)
     return b"".join(parts)
 
 
@@ -39,15 +39,15 @@ def decode_page(data: bytes) -> tuple[list[tuple[bytes, bytes]], bool]:
     """Returns the rows of a page and whether more follow. Raises ValueError or struct.error if the page is
     malformed."""
     rows: list[tuple[bytes, bytes]] = []
-    at = 1
-    while at < len(data):
-        key_bytes, content_bytes = _ROW.unpack_from(data, at)
-        at += _ROW.size
-        end = at + key_bytes + content_bytes
+    offset = 1
+    while offset < len(data):
+        key_bytes, content_bytes = _ROW_HEADER.unpack_from(data, offset)
+        offset += _ROW_HEADER.size
+        end = offset + key_bytes + content_bytes
         if end > len(data):
             raise ValueError("a row runs beyond its page")
-        rows.append((data[at : at + key_bytes], data[at + key_bytes : end]))
-        at = end
+        rows.append((data[offset : offset + key_bytes], data[offset + key_bytes : end]))
+        offset = end
     return rows, data[:1] == b"\x01"
 
 
@@ -67,15 +67,15 @@ def decode_series(data: bytes) -> list[bytes | None]:
     """Returns the values of a series, with None for a missing key. Raises ValueError or struct.error if the
     series is malformed."""
     contents: list[bytes | None] = []
-    at = 0
-    while at < len(data):
-        (size,) = _LENGTH.unpack_from(data, at)
-        at += _LENGTH.size
+    offset = 0
+    while offset < len(data):
+        (size,) = _LENGTH.unpack_from(data, offset)
+        offset += _LENGTH.size
         if size == _MISSING:
             contents.append(None)
             continue
-        if at + size > len(data):
+        if offset + size > len(data):
             raise ValueError("a content runs beyond its series")
-        contents.append(data[at : at + size])
-        at += size
+        contents.append(data[offset : offset + size])
+        offset += size
     return contents

@@ -6,7 +6,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.wire.codec import as_builtins, canonical, encode_given, equals, has_order, read_value
+from quorate.primitives.wire.codec import (
+    as_builtins,
+    canonicalize,
+    encode_user_value,
+    equals,
+    has_key_order,
+    read_value,
+)
 
 
 class Codec:
@@ -16,27 +23,27 @@ class Codec:
 
     def __init__(self) -> None:
         # These functions are attributes, not methods, to save one call for each value.
-        self.encode: Callable[[Any], bytes] = encode_given
+        self.encode: Callable[[Any], bytes] = encode_user_value
         """Encodes a value. Raises TypeError or TooLarge."""
-        self.encode_normal: Callable[[Any], bytes] = encode_given
+        self.encode_normal: Callable[[Any], bytes] = encode_user_value
         """Encodes a value like ``encode``, but in a normal form. For primitives that store equal values only
         once."""
         self.read: Callable[[bytes], Any] = read_value
         """Decodes a value. Returns an ``Unreadable`` for bytes that are not a valid value of this handle."""
 
-    def has_forms(self, value: Any) -> bool:
+    def has_other_encodings(self, value: Any) -> bool:
         """Returns whether a value that equals ``value`` may have a different encoding."""
         try:
-            return has_order(value)
+            return has_key_order(value)
         except TypeError:
-            return has_order(as_builtins(value))
+            return has_key_order(as_builtins(value))
 
-    def identity(self, data: bytes) -> bytes:
+    def canonicalize(self, data: bytes) -> bytes:
         """Returns the canonical bytes of an encoded value, which are the same for all encodings of equal
         values."""
-        return canonical(data)
+        return canonicalize(data)
 
-    def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
+    def make_matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
         """Returns a predicate that tests whether stored bytes encode the same value as ``encoded``."""
         return partial(equals, encoded)
 

@@ -19,28 +19,28 @@ from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_MAX
 from quorate.primitives.wire.succession import is_successor
 
-NUMBER_BITS: Final = 16
-WHOLE: Final = (1 << NUMBER_BITS) - 1
+EVENT_NUMBER_BITS: Final = 16
+ALL_EVENTS: Final = (1 << EVENT_NUMBER_BITS) - 1
 """The event number that stands for all events of a revision."""
 REVISION_GAP: Final = 1 << 22
 """How far a group's revision is ahead of the previous owner's when it takes over slots. A client that has not
 learned of the move may build a position from a later revision of the previous owner. The gap keeps that
-position from skipping events of the new owner; see ``GroupSession.seen_in``."""
+position from skipping events of the new owner; see ``GroupSession.seen_revision_for``."""
 
-_FORMAT: Final = 1
+_FORMAT_VERSION: Final = 1
 _HEADER: Final = struct.Struct(">B16sHQH")
 _MARK: Final = struct.Struct(">QH")
-_CHECK: Final = struct.Struct(">I")
+_CHECKSUM: Final = struct.Struct(">I")
 
 
-def mark_of(revision: int, number: int = WHOLE) -> int:
+def make_watermark(revision: int, number: int = ALL_EVENTS) -> int:
     """Returns the watermark that includes everything up to and including event ``number`` of ``revision``."""
-    return revision << NUMBER_BITS | number
+    return revision << EVENT_NUMBER_BITS | number
 
 
 def revision_of(mark: int) -> int:
     """Returns the revision of a watermark. The watermark may include only some events of that revision."""
-    return mark >> NUMBER_BITS
+    return mark >> EVENT_NUMBER_BITS
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class Position:
     """The cluster's id, 16 bytes."""
     primitive: PrimitiveId
     marks: tuple[int, ...]
-    """A watermark for each partition; see :func:`mark_of`.
+    """A watermark for each partition; see :func:`make_watermark`.
 
     :meta private:
     """
@@ -68,7 +68,7 @@ class Position:
 
         :meta private:
         """
-        return cls(cluster, primitive, tuple(mark_of(revision) for revision in revisions))
+        return cls(cluster, primitive, tuple(make_watermark(revision) for revision in revisions))
 
     @property
     def partitions(self) -> int:
@@ -82,15 +82,15 @@ class Position:
     def covers(self, other: Position) -> bool:
         """Returns whether this position includes everything that ``other`` does. Raises BadPosition if they
         belong to different primitives."""
-        self._check(other)
+        self._check_same_primitive(other)
         return all(mine >= theirs for mine, theirs in zip(self.marks, other.marks, strict=True))
 
     def merged(self, other: Position) -> Position:
         """Returns the earliest position that covers both. Raises BadPosition like :meth:`covers`."""
-        self._check(other)
+        self._check_same_primitive(other)
         return Position(self.cluster, self.primitive, tuple(map(max, self.marks, other.marks)))
 
-    def _check(self, other: Position) -> None:
+    def _check_same_primitive(self, other: Position) -> None:
         other.check(self.cluster, self.primitive, self.partitions)
 
     def check(self, cluster: bytes, primitive: PrimitiveId, partitions: int) -> None:
@@ -99,15 +99,15 @@ class Position:
         :meta private:
         """
         if self.cluster != cluster:
-            mine, asked = self.cluster.hex(), cluster.hex()
+            own_id, expected_id = self.cluster.hex(), cluster.hex()
             if is_successor(cluster, self.cluster):
                 raise BadPosition(
                     "the position is from before this cluster was restored from a backup, or recovered, and"
-                    f" may include what was lost then ({mine}, now {asked}): read everything anew, and start"
+                    f" may include what was lost then ({own_id}, now {expected_id}): read everything anew, and start"
                     " without a position"
                 )
             raise BadPosition(
-                f"the position belongs to another cluster ({mine}, not {asked}): connect to that one,"
+                f"the position belongs to another cluster ({own_id}, not {expected_id}): connect to that one,"
                 " or start without a position"
             )
         if self.primitive != primitive or self.partitions != partitions:
@@ -119,21 +119,28 @@ class Position:
     def __bytes__(self) -> bytes:
         """Encodes the position for :meth:`from_bytes`, in about ten bytes for each partition."""
         slot, revision = self.primitive
-        parts = [_HEADER.pack(_FORMAT, self.cluster, slot, revision, len(self.marks))]
-        parts += (_MARK.pack(mark >> NUMBER_BITS, mark & WHOLE) for mark in self.marks)
+        parts = [_HEADER.pack(_FORMAT_VERSION, self.cluster, slot, revision, len(self.marks))]
+        parts += (_MARK.pack(mark >> EVENT_NUMBER_BITS, mark & ALL_EVENTS) for mark in self.marks)
         data = b"".join(parts)
-        return data + _CHECK.pack(crc32(data))
+        return data + _CHECKSUM.pack(crc32(data))
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Position:
         """Decodes what ``bytes(position)`` returned. Raises BadPosition for anything else."""
-        end = len(data) - _CHECK.size
-        if end < _HEADER.size or _CHECK.unpack_from(data, end)[0] != crc32(data[:end]):
+        end = len(data) - _CHECKSUM.size
+        if end < _HEADER.size or _CHECKSUM.unpack_from(data, end)[0] != crc32(data[:end]):
             raise BadPosition("not a position, or a damaged one: start without a position")
-        form, cluster, slot, revision, count = _HEADER.unpack_from(data)
-        if form != _FORMAT or not 1 <= count <= PARTITIONS_MAX or end != _HEADER.size + count * _MARK.size:
+        version, cluster, slot, revision, count = _HEADER.unpack_from(data)
+        if (
+            version != _FORMAT_VERSION
+            or not 1 <= count <= PARTITIONS_MAX
+            or end != _HEADER.size + count * _MARK.size
+        ):
             raise BadPosition("a position of another version: start without a position")
-        marks = (mark_of(*_MARK.unpack_from(data, _HEADER.size + at * _MARK.size)) for at in range(count))
+        marks = (
+            make_watermark(*_MARK.unpack_from(data, _HEADER.size + index * _MARK.size))
+            for index in range(count)
+        )
         return cls(cluster, PrimitiveId(SlotId(slot), Revision(revision)), tuple(marks))
 
     def __str__(self) -> str:

@@ -8,29 +8,31 @@ from __future__ import annotations
 
 from typing import Final
 
-FAMILY_BYTES: Final = 8
+LINEAGE_PREFIX_BYTES: Final = 8
 """A successor cluster keeps this many leading bytes of the previous cluster's id. The remaining bytes count
 up, modulo 2**64."""
-SKIPPED_WITHOUT_CLOCK: Final = 1 << 40
+FALLBACK_JUMP_MIN: Final = 1 << 40
 """How far a successor cluster advances a number at least, such as a revision, if the clock is behind the
 stored numbers. Such a clock may be wrong by years."""
 
 
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
     """Returns whether ``cluster_id`` is a direct or indirect successor of ``previous``."""
-    if cluster_id[:FAMILY_BYTES] != previous[:FAMILY_BYTES]:
+    if cluster_id[:LINEAGE_PREFIX_BYTES] != previous[:LINEAGE_PREFIX_BYTES]:
         return False
-    step = int.from_bytes(cluster_id[FAMILY_BYTES:], "big") - int.from_bytes(previous[FAMILY_BYTES:], "big")
+    step = int.from_bytes(cluster_id[LINEAGE_PREFIX_BYTES:], "big") - int.from_bytes(
+        previous[LINEAGE_PREFIX_BYTES:], "big"
+    )
     return 0 < step % (1 << 64) < 1 << 63
 
 
-def after_loss(last: int, of_clock: int, skipped: int = SKIPPED_WITHOUT_CLOCK) -> int:
+def choose_successor_start(last: int, from_clock: int, jump_min: int = FALLBACK_JUMP_MIN) -> int:
     """Returns the number from which a successor continues, given the highest surviving number ``last``.
     Revisions, fencing tokens, generated ids and queue positions all follow this rule, after a restore and
     after a recovery.
 
-    Normally the result is ``of_clock``, the number derived from the clock. A higher number would run ahead of
-    the clock, and the next successor could repeat it. If the clock is behind ``last``, the result is at least
-    ``skipped`` above ``last``, plus an offset that still varies with the clock.
+    Normally the result is ``from_clock``, the number derived from the clock. A higher number would run ahead
+    of the clock, and the next successor could repeat it. If the clock is behind ``last``, the result is at
+    least ``jump_min`` above ``last``, plus an offset that still varies with the clock.
     """
-    return of_clock if of_clock > last else last + skipped + (of_clock - last) % skipped
+    return from_clock if from_clock > last else last + jump_min + (from_clock - last) % jump_min

@@ -44,7 +44,7 @@ class OpenCall(NamedTuple):
     partition: int
 
 
-class FoundGrant(NamedTuple):
+class HeldGrant(NamedTuple):
     """A grant that the session holds, such as a lock, described by the command that would release it."""
 
     primitive: PrimitiveId
@@ -57,7 +57,7 @@ class FoundGrant(NamedTuple):
     expires."""
 
 
-class FoundRow(NamedTuple):
+class SessionSlotState(NamedTuple):
     """The state of a session in one slot: its last sequence number, open calls and grants."""
 
     slot: int
@@ -68,31 +68,34 @@ class FoundRow(NamedTuple):
     last: int
     """The last sequence number that was applied."""
     calls: list[OpenCall]
-    grants: list[FoundGrant]
+    grants: list[HeldGrant]
 
 
-class Found(NamedTuple):
+class TakeoverResult(NamedTuple):
     """A group's answer to TAKE_OVER: the state that it stores for the session."""
 
     number: int
     """The number of the session's registration; 0 if there is none."""
     map_version: int
     """The newest version of the shard map at which a slot with rows of the session has left the group."""
-    rows: list[FoundRow]
+    rows: list[SessionSlotState]
 
 
-def encode_found(found: Found) -> bytes:
+def encode_takeover_result(result: TakeoverResult) -> bytes:
     """Encodes the result of a TAKE_OVER, as nested CBOR arrays."""
-    return pack_rows(found)
+    return pack_rows(result)
 
 
-def decode_found(data: bytes) -> Found:
-    """Decodes what :func:`encode_found` returned."""
+def decode_takeover_result(data: bytes) -> TakeoverResult:
+    """Decodes what :func:`encode_takeover_result` returned."""
     number, map_version, rows = unpack_rows(data)
-    return Found(number, map_version, [_decode_row(row) for row in rows])
+    return TakeoverResult(number, map_version, [_decode_row(row) for row in rows])
 
 
-def _decode_row(row: list[Any]) -> FoundRow:
-    calls = [OpenCall(one[0], PrimitiveId(*one[1]), one[2]) for one in row[5]]
-    grants = [FoundGrant(PrimitiveId(*one[0]), one[1], one[2], one[3], one[4], one[5]) for one in row[6]]
-    return FoundRow(row[0], row[1], row[2], row[3], row[4], calls, grants)
+def _decode_row(row: list[Any]) -> SessionSlotState:
+    calls = [OpenCall(call[0], PrimitiveId(*call[1]), call[2]) for call in row[5]]
+    grants = [
+        HeldGrant(PrimitiveId(*grant[0]), grant[1], grant[2], grant[3], grant[4], grant[5])
+        for grant in row[6]
+    ]
+    return SessionSlotState(row[0], row[1], row[2], row[3], row[4], calls, grants)

@@ -16,16 +16,16 @@ from quorate.primitives.wire.limits import NAME_BYTES_MAX
 
 SEPARATOR: Final = "\x1f"
 """ASCII's unit separator."""
-KEY: Final = "key of names that lie together"
+KEY_TERM: Final = "key of names that lie together"
 """What error messages call the co-location key."""
 
 
-def full_name(key: str | None, name: str) -> str:
+def make_full_name(key: str | None, name: str) -> str:
     """Joins ``key`` and ``name`` into a full name, or checks and returns ``name`` if ``key`` is None. Raises
     like ``codec.check_name``."""
     if key is None:
         return check_full_name(name)
-    joined = f"{check_name(key, KEY)}{SEPARATOR}{check_name(name)}"
+    joined = f"{check_name(key, KEY_TERM)}{SEPARATOR}{check_name(name)}"
     size = len(joined.encode())
     if size > NAME_BYTES_MAX:
         raise TooLarge(f"a key and a name of {size - 1} bytes; at most {NAME_BYTES_MAX - 1} are allowed")
@@ -34,26 +34,26 @@ def full_name(key: str | None, name: str) -> str:
 
 def split_name(name: str) -> tuple[str | None, str]:
     """Splits a full name into the co-location key (None if there is none) and the primitive's own name."""
-    key, separator, own = name.partition(SEPARATOR)
-    return (key, own) if separator else (None, name)
+    key, separator, own_name = name.partition(SEPARATOR)
+    return (key, own_name) if separator else (None, name)
 
 
 def check_full_name(name: str) -> str:
     """Checks and normalizes a primitive's name like ``codec.check_name``, but also accepts a full name."""
     if not isinstance(name, str) or SEPARATOR not in name:
         return check_name(name)
-    return full_name(*split_name(name))
+    return make_full_name(*split_name(name))
 
 
 def quote_for_shell(namespace: str, name: str) -> str:
     """Returns the shell-quoted command-line arguments that identify a primitive, given its namespace and full
     name."""
-    key, own = split_name(name)
+    key, own_name = split_name(name)
     words = [f"--{option}={text}" for option, text in (("namespace", namespace), ("together", key)) if text]
-    return shlex.join([*words, "--", own] if own.startswith("-") else [own, *words])
+    return shlex.join([*words, "--", own_name] if own_name.startswith("-") else [own_name, *words])
 
 
-def shown_name(name: str) -> str:
+def format_name(name: str) -> str:
     """Formats a full name for a message."""
-    key, own = split_name(name)
-    return repr(own) if key is None else f"{own!r} of {key!r}"
+    key, own_name = split_name(name)
+    return repr(own_name) if key is None else f"{own_name!r} of {key!r}"

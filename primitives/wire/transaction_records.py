@@ -23,7 +23,7 @@ from quorate.primitives.wire.records import BadRecord, Command, Type
 
 CALLS_MAX: Final = 64
 """The maximum number of calls in one transaction."""
-OF_NAME: Final = (1 << 64) - 1
+NAME_LOOKUP: Final = (1 << 64) - 1
 """The placeholder for the primitive's creation revision in a call that looks up a name in the slot's
 catalog."""
 APPLIED: Final = b"\xff"
@@ -32,12 +32,12 @@ this byte."""
 FAILURE: Final = struct.Struct(">BB")
 """The header of the answer of a transaction that failed: the index of the failed call, and its code. That
 call's result follows."""
-RUNS_A_CLASS: Final = (
+USER_MACHINE_REASON: Final = (
     "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
     "differ, too, and the cluster could not just stop the machine"
 )
-_PART: Final = struct.Struct(">QBBBHI")
-_OUTCOME: Final = struct.Struct(">QBI")
+_PART_HEADER: Final = struct.Struct(">QBBBHI")
+_OUTCOME_HEADER: Final = struct.Struct(">QBI")
 _PARTITION: Final = struct.Struct(">HH")
 _HAS_PARTITION: Final = 128
 """A flag that is added to a part's kind or an outcome's code if a partition follows the header."""
@@ -92,10 +92,10 @@ def target_of(slot: int, created: int, partition: Partition | None) -> tuple[int
     return slot, tuple.__new__(PrimitiveId, (partition.home, created)), partition.number
 
 
-def is_for_name(part: Part) -> bool:
+def is_catalog_query(part: Part) -> bool:
     """Returns whether a call is a query to the slot's catalog."""
     is_query = part.kind == PartKind.QUERY and part.partition is None
-    return part.type == Type.CATALOG and part.created == OF_NAME and is_query
+    return part.type == Type.CATALOG and part.created == NAME_LOOKUP and is_query
 
 
 def primitive_of(transaction: Command, part: Part) -> PrimitiveId:
@@ -106,15 +106,17 @@ def primitive_of(transaction: Command, part: Part) -> PrimitiveId:
 def encode_parts(parts: Sequence[Part]) -> bytes:
     """Encodes the body of a transaction. Raises TooLarge."""
     pieces: list[bytes] = []
-    arguments = 0
+    total_args_bytes = 0
     for part in parts:
         args = pack(part.args)
-        arguments += len(args)
-        if len(args) > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
-            raise TooLarge(f"keys and other arguments of {arguments} bytes: make the transaction smaller")
+        total_args_bytes += len(args)
+        if len(args) > ARGUMENT_BYTES_MAX or total_args_bytes > ENVELOPE_BYTES_MAX:
+            raise TooLarge(
+                f"keys and other arguments of {total_args_bytes} bytes: make the transaction smaller"
+            )
         partition = part.partition
         kind = part.kind if partition is None else part.kind + _HAS_PARTITION
-        head = _PART.pack(part.created, part.type, part.op, kind, len(args), len(part.body))
+        head = _PART_HEADER.pack(part.created, part.type, part.op, kind, len(args), len(part.body))
         if partition is not None:
             head += _PARTITION.pack(partition.home, partition.number)
         pieces += (head, args, part.body)
@@ -128,34 +130,38 @@ def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
     """Decodes the body of a transaction. Unless ``may_mix`` is set, if one call addresses a partition, all
     calls must address that same partition. Raises BadRecord."""
     parts: list[Part] = []
-    at = arguments = 0
-    while at < len(body):
+    offset = total_args_bytes = 0
+    while offset < len(body):
         if len(parts) == CALLS_MAX:
             raise BadRecord(f"more than {CALLS_MAX} calls")
-        args_at = at + _PART.size
-        if args_at > len(body):
+        args_offset = offset + _PART_HEADER.size
+        if args_offset > len(body):
             raise BadRecord(f"call {len(parts) + 1} is cut short")
-        created, type_, op, kind, args_bytes, body_bytes = _PART.unpack_from(body, at)
+        created, type_, op, kind, args_bytes, body_bytes = _PART_HEADER.unpack_from(body, offset)
         partition: Partition | None = None
-        if kind >= _HAS_PARTITION and args_at + _PARTITION.size <= len(body):
-            partition = Partition(*_PARTITION.unpack_from(body, args_at))
+        if kind >= _HAS_PARTITION and args_offset + _PARTITION.size <= len(body):
+            partition = Partition(*_PARTITION.unpack_from(body, args_offset))
             kind -= _HAS_PARTITION
-            args_at += _PARTITION.size
-        body_at = args_at + args_bytes
-        at = body_at + body_bytes
-        arguments += args_bytes
-        if at > len(body) or kind > PartKind.GRANT or not created:
+            args_offset += _PARTITION.size
+        body_offset = args_offset + args_bytes
+        offset = body_offset + body_bytes
+        total_args_bytes += args_bytes
+        if offset > len(body) or kind > PartKind.GRANT or not created:
             raise BadRecord(f"call {len(parts) + 1} is cut short, or has no valid kind or primitive")
-        first = parts[0] if parts and not may_mix else None
-        if first is not None and (partition != first.partition or (partition and created != first.created)):
+        first_part = parts[0] if parts and not may_mix else None
+        if first_part is not None and (
+            partition != first_part.partition or (partition and created != first_part.created)
+        ):
             raise BadRecord(f"call {len(parts) + 1} is for another partition than call 1")
-        if args_bytes > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
+        if args_bytes > ARGUMENT_BYTES_MAX or total_args_bytes > ENVELOPE_BYTES_MAX:
             raise BadRecord(f"call {len(parts) + 1} has too many bytes of arguments")
         try:
-            args = unpack(body[args_at:body_at])
+            args = unpack(body[args_offset:body_offset])
         except ValueError:
             raise BadRecord(f"the arguments of call {len(parts) + 1} are no flat array of CBOR") from None
-        parts.append(tuple.__new__(Part, (created, type_, op, kind, args, body[body_at:at], partition)))
+        parts.append(
+            tuple.__new__(Part, (created, type_, op, kind, args, body[body_offset:offset], partition))
+        )
     if not parts:
         raise BadRecord("no call")
     return parts
@@ -165,24 +171,24 @@ def encode_outcome(part: Part, code: int, result: bytes) -> bytes:
     """Encodes the answer of one call."""
     granted_by, partition = part.created if part.kind == PartKind.GRANT else 0, part.partition
     if partition is None:
-        return _OUTCOME.pack(granted_by, code, len(result)) + result
-    head = _OUTCOME.pack(granted_by, code + _HAS_PARTITION, len(result))
+        return _OUTCOME_HEADER.pack(granted_by, code, len(result)) + result
+    head = _OUTCOME_HEADER.pack(granted_by, code + _HAS_PARTITION, len(result))
     return head + _PARTITION.pack(partition.home, partition.number) + result
 
 
 def decode_outcomes(answer: bytes) -> list[Outcome]:
     """Decodes the result of a transaction that took effect."""
     outcomes: list[Outcome] = []
-    at = len(APPLIED)
-    while at < len(answer):
-        granted_by, code, size = _OUTCOME.unpack_from(answer, at)
+    offset = len(APPLIED)
+    while offset < len(answer):
+        granted_by, code, size = _OUTCOME_HEADER.unpack_from(answer, offset)
         partition: Partition | None = None
         if code >= _HAS_PARTITION:
-            partition = Partition(*_PARTITION.unpack_from(answer, at + _OUTCOME.size))
+            partition = Partition(*_PARTITION.unpack_from(answer, offset + _OUTCOME_HEADER.size))
             code -= _HAS_PARTITION
-            at += _PARTITION.size
-        at += _OUTCOME.size + size
-        outcomes.append(tuple.__new__(Outcome, (granted_by, code, answer[at - size : at], partition)))
+            offset += _PARTITION.size
+        offset += _OUTCOME_HEADER.size + size
+        outcomes.append(tuple.__new__(Outcome, (granted_by, code, answer[offset - size : offset], partition)))
     return outcomes
 
 
@@ -209,12 +215,12 @@ def as_command(transaction: Command, part: Part) -> Command:
     )
 
 
-def operation_of(described: Operations, part: Part) -> Operation | None:
+def operation_of(operations: Operations, part: Part) -> Operation | None:
     """Returns the description of a call's operation, or None if its type has no such operation."""
-    return (described.queries if part.kind == PartKind.QUERY else described.commands).get(part.op)
+    return (operations.queries if part.kind == PartKind.QUERY else operations.commands).get(part.op)
 
 
-def is_beside(part: Part, other: Part) -> bool:
+def has_same_target(part: Part, other: Part) -> bool:
     """Returns whether two calls are for the same partition of the same primitive. Comparing the creation
     revisions is not enough, since primitives of different slots may have equal revisions."""
     return part.created == other.created and part.partition == other.partition
@@ -222,22 +228,26 @@ def is_beside(part: Part, other: Part) -> bool:
 
 def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
     """Returns whether one of ``others`` may change the partition that ``part`` addresses."""
-    return any(is_beside(part, other) and other.kind != PartKind.QUERY for other in others)
+    return any(has_same_target(part, other) and other.kind != PartKind.QUERY for other in others)
 
 
-def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
-    """Returns the reason why a call cannot follow the calls in ``earlier`` in a transaction, or ``""`` if it
-    can. ``described`` has the operations of the call's type."""
-    if described.has_class:
-        return RUNS_A_CLASS
+def find_refusal_reason(operations: Operations, part: Part, earlier_parts: Sequence[Part]) -> str:
+    """Returns the reason why a call cannot follow the calls in ``earlier_parts`` in a transaction, or ``""``
+    if it can. ``operations`` has the operations of the call's type."""
+    if operations.has_class:
+        return USER_MACHINE_REASON
     if part.kind == PartKind.QUERY:
         return ""
-    operation = described.commands.get(part.op)
+    operation = operations.commands.get(part.op)
     if operation is not None and operation.may_wait(part.args):
         return "it may wait, and a transaction takes effect at one moment"
-    if described.is_once(part.op):
-        for other in earlier:
-            if is_beside(part, other) and other.kind != PartKind.QUERY and described.is_once(other.op):
+    if operations.is_once_per_transaction(part.op):
+        for other in earlier_parts:
+            if (
+                has_same_target(part, other)
+                and other.kind != PartKind.QUERY
+                and operations.is_once_per_transaction(other.op)
+            ):
                 return (
                     "an earlier call changes the same primitive, which makes a token or a version of the "
                     "revision, and a transaction has only one"

@@ -3,9 +3,9 @@ values.
 
 To read, msgspec converts the stored value to the type. pydantic does that for its own models.
 
-To write, ``_stored`` turns the value into lists, dicts and scalars. msgspec's ``to_builtins`` cannot do all
-of that: it fails to sort a set of records, or of mixed types. Neither function knows the declared type. So
-the codec reads its own bytes again, and compares the result with the value, field by field. This one check
+To write, ``_to_stored`` turns the value into lists, dicts and scalars. msgspec's ``to_builtins`` cannot do
+all of that: it fails to sort a set of records, or of mixed types. Neither function knows the declared type.
+So the codec reads its own bytes again, and compares the result with the value, field by field. This one check
 rejects every value that would lose information: a wrong type, the fields of a subclass, an excluded or masked
 field.
 
@@ -53,11 +53,11 @@ import msgspec.inspect
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import (
     as_builtin,
-    check_shows_all,
+    check_no_hidden_values,
     decode_value,
+    describe_path,
     encode_value,
     plain_datetime,
-    where,
 )
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.plain_codec import Codec
@@ -68,16 +68,16 @@ Path = tuple[object, ...]
 
 _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
 """Types whose values have exactly one stored form."""
-_TEXTS: Final = (UUID, time, timedelta)
+_STRING_TYPES: Final = (UUID, time, timedelta)
 """Types that msgspec converts to their standard string form."""
-_PARSED: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
+_SELF_PARSING_TYPES: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
 """Types that msgspec does not support, and whose constructors parse their own ``str()``. This includes IP
 interfaces, which are subclasses of the address types."""
-_EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+_EXACT_CONTEXT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
-_OF_PYDANTIC: Final = ("annotated_types", "pydantic", "pydantic_core")
-_PARTS_MAX: Final = 1000
+_PYDANTIC_PACKAGES: Final = ("annotated_types", "pydantic", "pydantic_core")
+_TYPE_PARTS_MAX: Final = 1000
 _MISSING: Final = object()
 _UNSET: Final = msgspec.UNSET
 
@@ -95,10 +95,10 @@ class _Form(NamedTuple):
     then need their aliases."""
 
 
-_AS_GIVEN: Final = _Form(is_normal=False, is_sorted=False)
-_SENT: Final = _Form(is_normal=False, is_sorted=False, is_sent=True)
-_NORMAL: Final = _Form(is_normal=True, is_sorted=False)
-_COMPARED: Final = _Form(is_normal=True, is_sorted=True)
+_UNCHANGED_FORM: Final = _Form(is_normal=False, is_sorted=False)
+_SENT_FORM: Final = _Form(is_normal=False, is_sorted=False, is_sent=True)
+_NORMAL_FORM: Final = _Form(is_normal=True, is_sorted=False)
+_COMPARISON_FORM: Final = _Form(is_normal=True, is_sorted=True)
 
 
 class TypedCodec(Codec):
@@ -111,7 +111,7 @@ class TypedCodec(Codec):
         self._kind: Final = kind
         self._or_none: Final = or_none
         try:
-            self._convert: Final = _converter(kind)
+            self._convert: Final = _make_converter(kind)
         except (TypeError, NameError) as error:
             raise TypeError(f"values of {self._name} cannot be stored: {error}") from error
         except RecursionError:
@@ -124,7 +124,7 @@ class TypedCodec(Codec):
         try:
             return self._encode_parts(value, normal)
         except TypeError:
-            data = self._encode_as_json(value) if _names_pydantic(self._kind) else None
+            data = self._encode_as_json(value) if _uses_pydantic(self._kind) else None
             if data is None:
                 raise
             return data
@@ -135,29 +135,29 @@ class TypedCodec(Codec):
         # Try without aliases too: a model cannot read a serialization-only alias.
         for by_alias in (True, False):
             with suppress(TypeError, ValueError, RuntimeError):
-                dump = _adapter(self._kind).dump_python
+                dump = _get_type_adapter(self._kind).dump_python
                 data = encode_value(dump(value, mode="json", by_alias=by_alias, warnings=False))
-                if not _difference(value, self._read_back(data), ()):
+                if not _describe_difference(value, self._read_back(data), ()):
                     return data
         return None
 
     def _encode_parts(self, value: Any, normal: bool) -> bytes:
-        first = encode_value(_stored(value, (), _AS_GIVEN))
-        back = self._read_back(first)
-        if lost := _difference(value, back, ()):
-            raise TypeError(f"the value cannot be stored with {self._name}: {lost}")
+        first_encoding = encode_value(_to_stored(value, (), _UNCHANGED_FORM))
+        round_tripped = self._read_back(first_encoding)
+        if difference := _describe_difference(value, round_tripped, ()):
+            raise TypeError(f"the value cannot be stored with {self._name}: {difference}")
         # Encode the decoded copy, because it has the declared types: 1.0 where the value has 1 in a float
         # field.
-        data = encode_value(_stored(back, (), _NORMAL if normal else _AS_GIVEN))
-        if data != first:
+        data = encode_value(_to_stored(round_tripped, (), _NORMAL_FORM if normal else _UNCHANGED_FORM))
+        if data != first_encoding:
             self._read_back(data)
         return data
 
     def _read_back(self, data: bytes) -> Any:
-        back = self._read(data)
-        if isinstance(back, Unreadable):
-            raise TypeError(f"the value cannot be stored: {back.reason}") from back.__cause__
-        return back
+        decoded = self._read(data)
+        if isinstance(decoded, Unreadable):
+            raise TypeError(f"the value cannot be stored: {decoded.reason}") from decoded.__cause__
+        return decoded
 
     def _read(self, data: bytes) -> Any:
         try:
@@ -169,22 +169,24 @@ class TypedCodec(Codec):
         # A class's own validation may raise anything. An element that was already taken from a queue must not
         # be lost.
         except Exception as error:
-            unreadable = Unreadable("the value", data, f"it does not fit {self._name}: {_reason(error)}")
+            unreadable = Unreadable(
+                "the value", data, f"it does not fit {self._name}: {_format_error(error)}"
+            )
             unreadable.__cause__ = error
             return unreadable
 
-    def has_forms(self, value: Any) -> bool:
+    def has_other_encodings(self, value: Any) -> bool:
         """Returns whether an equal value may have a different encoding. That is true of most values: another
         program may omit a field that has a default, or may not sort a set."""
         return type(value) not in _SCALARS or type(self._read(self._encode(value))) not in _SCALARS
 
-    def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
+    def make_matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
         """Returns a predicate that tests whether stored bytes decode to the same value as ``encoded``. It
         compares the normal forms of the two values."""
-        wanted = self.identity(encoded)
-        return lambda stored: stored == encoded or self.identity(stored) == wanted
+        expected = self.canonicalize(encoded)
+        return lambda stored: stored == encoded or self.canonicalize(stored) == expected
 
-    def identity(self, data: bytes) -> bytes:
+    def canonicalize(self, data: bytes) -> bytes:
         """Returns the canonical bytes of an encoded value, or ``data`` unchanged if it is not a valid value
         of the type."""
         value = self._read(data)
@@ -193,19 +195,19 @@ class TypedCodec(Codec):
                 # Reading does not convert a field's default, such as 0 for a float, but writing does. So
                 # write the value and read it back.
                 with suppress(TypeError):
-                    if encode_value(_stored(value, (), _AS_GIVEN)) != data:
+                    if encode_value(_to_stored(value, (), _UNCHANGED_FORM)) != data:
                         value = self._read_back(self._encode(value))
-                return encode_value(_stored(value, (), _COMPARED))
+                return encode_value(_to_stored(value, (), _COMPARISON_FORM))
         return data
 
 
-_shared: Final = lru_cache(maxsize=256)(TypedCodec)
+_cached_codec: Final = lru_cache(maxsize=256)(TypedCodec)
 
 
-def typed_codec(kind: Any, or_none: bool) -> Codec:
+def get_typed_codec(kind: Any, or_none: bool) -> Codec:
     """Returns the codec of a type. Codecs are cached, because programs may open a handle for each request,
     and analysing a type is slow."""
-    return _shared(kind, or_none) if _is_hashable(kind) else TypedCodec(kind, or_none)
+    return _cached_codec(kind, or_none) if _is_hashable(kind) else TypedCodec(kind, or_none)
 
 
 def _is_hashable(kind: Any) -> bool:
@@ -219,55 +221,57 @@ def _is_hashable(kind: Any) -> bool:
 # --- Reading ------------------------------------------------------------------------------------------
 
 
-def _converter(kind: Any) -> Callable[[Any], Any]:
+def _make_converter(kind: Any) -> Callable[[Any], Any]:
     """Returns a function that converts a stored value to ``kind``. Raises TypeError or NameError."""
-    if _names_pydantic(kind):
+    if _uses_pydantic(kind):
         # Fall back to msgspec if the type also contains a class that only msgspec supports.
         with suppress(TypeError, RuntimeError):
-            return _validator(kind)
+            return _make_pydantic_validator(kind)
     try:
-        return _converter_of_msgspec(_unfaked(kind))
+        return _make_msgspec_converter(_unwrap_freezegun(kind))
     except TypeError:
-        if _names_pydantic(kind, in_fields=True):  # Only pydantic can choose from a union of its models.
+        if _uses_pydantic(kind, in_fields=True):  # Only pydantic can choose from a union of its models.
             with suppress(TypeError, RuntimeError):
-                return _validator(kind)
+                return _make_pydantic_validator(kind)
         raise
 
 
-def _converter_of_msgspec(kind: Any) -> Callable[[Any], Any]:
+def _make_msgspec_converter(kind: Any) -> Callable[[Any], Any]:
     # Under freezegun, type_info does not recognize date and datetime.
-    is_date = kind in (_unfaked(date), _unfaked(datetime))
-    is_known = is_date or _is_parsed(kind)
+    is_date = kind in (_unwrap_freezegun(date), _unwrap_freezegun(datetime))
+    is_known = is_date or _is_self_parsing(kind)
     if not is_known and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
             "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
             "date, path, IP address or built-in type, or a list, tuple, set or dict of these"
         )
-    binary = (bytes, bytearray)  # Otherwise msgspec would decode a string as Base64.
-    return partial(msgspec.convert, type=kind, str_keys=True, builtin_types=binary, dec_hook=_hook)
+    binary_types = (bytes, bytearray)  # Otherwise msgspec would decode a string as Base64.
+    return partial(
+        msgspec.convert, type=kind, str_keys=True, builtin_types=binary_types, dec_hook=_decode_custom_type
+    )
 
 
-def _hook(kind: Any, value: Any) -> Any:
+def _decode_custom_type(kind: Any, value: Any) -> Any:
     """Converts a stored value to a class that msgspec does not support. This is msgspec's ``dec_hook``."""
-    if _unfaked(kind) is not kind:
-        return msgspec.convert(value, _unfaked(kind))
-    if _is_parsed(kind) and not _names_pydantic(kind):
+    if _unwrap_freezegun(kind) is not kind:
+        return msgspec.convert(value, _unwrap_freezegun(kind))
+    if _is_self_parsing(kind) and not _uses_pydantic(kind):
         if type(value) is not str:
             raise TypeError(f"Expected `str`, got `{type(value).__name__}`")
         return kind(value)
-    if not _names_pydantic(kind):
+    if not _uses_pydantic(kind):
         raise TypeError(f"{getattr(kind, '__name__', kind)} is no type that can be stored")
     try:
-        return _validator(kind)(value)
+        return _make_pydantic_validator(kind)(value)
     except ValueError as error:
-        raise ValueError(_reason(error)) from error
+        raise ValueError(_format_error(error)) from error
 
 
-def _is_parsed(kind: Any) -> bool:
-    return isinstance(kind, type) and issubclass(kind, _PARSED)
+def _is_self_parsing(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, _SELF_PARSING_TYPES)
 
 
-def _unfaked(kind: Any) -> Any:
+def _unwrap_freezegun(kind: Any) -> Any:
     """Returns the real ``date`` or ``datetime`` class for one of the subclasses that freezegun substitutes
     while it stops the clock. Returns other types unchanged."""
     if isinstance(kind, type) and kind.__module__.startswith("freezegun"):
@@ -275,68 +279,72 @@ def _unfaked(kind: Any) -> Any:
     return kind
 
 
-def _names_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
+def _uses_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
     """Returns whether a type contains a pydantic class or constraint. Type aliases are followed."""
-    found = [kind] if "pydantic" in sys.modules else []
+    types = [kind] if "pydantic" in sys.modules else []
     # The list grows during the loop, endlessly for some recursive types.
-    for one in islice(found, _PARTS_MAX):
-        if hasattr(one, "__get_pydantic_core_schema__") or hasattr(one, "__pydantic_validator__"):
+    for candidate in islice(types, _TYPE_PARTS_MAX):
+        if hasattr(candidate, "__get_pydantic_core_schema__") or hasattr(candidate, "__pydantic_validator__"):
             return True
-        if str(getattr(one, "__module__", "")).partition(".")[0] in _OF_PYDANTIC:
+        if str(getattr(candidate, "__module__", "")).partition(".")[0] in _PYDANTIC_PACKAGES:
             return True
-        parts = [*get_args(one), getattr(one, "__value__", None), getattr(one, "__supertype__", None)]
-        if in_fields and isinstance(one, type):
-            parts += get_type_hints(one).values()
-        found += [part for part in parts if not any(part is known for known in found)]
+        parts = [
+            *get_args(candidate),
+            getattr(candidate, "__value__", None),
+            getattr(candidate, "__supertype__", None),
+        ]
+        if in_fields and isinstance(candidate, type):
+            parts += get_type_hints(candidate).values()
+        types += [part for part in parts if not any(part is known for known in types)]
     return False
 
 
-def _validator(kind: Any) -> Callable[[Any], Any]:
+def _make_pydantic_validator(kind: Any) -> Callable[[Any], Any]:
     # Validate in lax mode: even a strict model has to accept a string for a UUID, and a list for a set.
-    names = {"by_alias": True, "by_name": True} if _reads_names() else {}
-    adapter = _adapter(kind) if _is_hashable(kind) else _adapter.__wrapped__(kind)
-    return partial(adapter.validate_python, strict=False, **names)
+    alias_options = {"by_alias": True, "by_name": True} if _can_validate_by_name() else {}
+    adapter = _get_type_adapter(kind) if _is_hashable(kind) else _get_type_adapter.__wrapped__(kind)
+    return partial(adapter.validate_python, strict=False, **alias_options)
 
 
 @lru_cache(maxsize=256)
-def _adapter(kind: Any) -> Any:
+def _get_type_adapter(kind: Any) -> Any:
     return sys.modules["pydantic"].TypeAdapter(kind)
 
 
-def _reads_names() -> bool:
+def _can_validate_by_name() -> bool:
     """Returns whether the installed pydantic can validate an aliased field by its field name (version 2.11
     and later)."""
     return "validate_by_name" in sys.modules["pydantic"].ConfigDict.__annotations__
 
 
-def _reason(error: Any) -> str:
+def _format_error(error: Any) -> str:
     """Formats a validation error as one line that says what is invalid, and where. pydantic's own message has
     several lines, and includes the value."""
     if "pydantic_core" in sys.modules and type(error) is sys.modules["pydantic_core"].ValidationError:
-        first = error.errors()[0]
-        return f"{first['msg']} - at `{'.'.join(map(str, ('$', *first['loc'])))}`"
+        first_error = error.errors()[0]
+        return f"{first_error['msg']} - at `{'.'.join(map(str, ('$', *first_error['loc'])))}`"
     return str(error) if isinstance(error, msgspec.ValidationError) else f"{type(error).__name__}: {error}"
 
 
 # --- Writing ------------------------------------------------------------------------------------------
 
 
-def plain_form(value: Any) -> Any:
+def to_plain_form(value: Any) -> Any:
     """Converts a value to plain lists, dicts and scalars. Raises TypeError or TooLarge."""
-    return _stored(value, (), _SENT)
+    return _to_stored(value, (), _SENT_FORM)
 
 
 def check_models(value: Any) -> None:
     """Raises TypeError if a pydantic model in a value would not survive a round trip through its plain form,
     for example because a field is excluded."""
     if _is_model(type(value)):
-        typed_codec(type(value), False).encode(value)
+        get_typed_codec(type(value), False).encode(value)
     elif type(value) not in _SCALARS:
-        for part in (_parts(value) or {}).values():
+        for part in (_get_parts(value) or {}).values():
             check_models(part)
 
 
-def _stored(value: Any, path: Path, form: _Form) -> Any:
+def _to_stored(value: Any, path: Path, form: _Form) -> Any:
     """Converts a value to the lists, dicts and scalars that are stored for it. Raises TypeError or
     TooLarge."""
     if type(value) in _SCALARS:
@@ -344,29 +352,31 @@ def _stored(value: Any, path: Path, form: _Form) -> Any:
     if len(path) > VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if isinstance(value, Enum):
-        return _stored(value.value, path, form)
+        return _to_stored(value.value, path, form)
     if (fields := fields_of(value)) is not None:
         if _is_model(type(value)):
-            return _stored(_with_sorted_fields(value, _dumped(value, form), form), path, form)
-        return _stored_record(value, fields, path, form)
+            return _to_stored(_with_sorted_fields(value, _dump_model(value, form), form), path, form)
+        return _record_to_stored(value, fields, path, form)
     if isinstance(value, Mapping):
-        check_shows_all(value, path)
-        keys = [(_stored_key(key, path, form), key) for key in value]
+        check_no_hidden_values(value, path)
+        keys = [(_key_to_stored(key, path, form), key) for key in value]
         if form.is_sorted and not isinstance(value, OrderedDict):
             keys.sort(key=lambda pair: pair[0])
-        return {text: _stored(value[key], (*path, text), form) for text, key in keys}
+        return {text: _to_stored(value[key], (*path, text), form) for text, key in keys}
     if isinstance(value, (list, tuple, ItemsView, KeysView, ValuesView)):
-        return [_stored(part, (*path, at), form) for at, part in enumerate(value)]
+        return [_to_stored(part, (*path, index), form) for index, part in enumerate(value)]
     if isinstance(value, (set, frozenset)):
         # Sort by this form, so that equal elements get the same sort key.
-        ranked = _Form(form.is_normal, is_sorted=True)
-        parts = sorted(enumerate(value), key=lambda one: _rank(_stored(one[1], (*path, one[0]), ranked)))
-        return [_stored(part, (*path, at), form) for at, part in parts]
-    return _stored_scalar(value, path, form)
+        sort_form = _Form(form.is_normal, is_sorted=True)
+        parts = sorted(
+            enumerate(value), key=lambda item: _set_sort_key(_to_stored(item[1], (*path, item[0]), sort_form))
+        )
+        return [_to_stored(part, (*path, index), form) for index, part in parts]
+    return _scalar_to_stored(value, path, form)
 
 
-def _stored_record(value: Any, fields: dict[str, Any], path: Path, form: _Form) -> Any:
-    parts = {name: _stored(part, (*path, name), form) for name, part in fields.items()}
+def _record_to_stored(value: Any, fields: dict[str, Any], path: Path, form: _Form) -> Any:
+    parts = {name: _to_stored(part, (*path, name), form) for name, part in fields.items()}
     if not isinstance(value, msgspec.Struct):
         return _with_aliases(type(value), parts) if form.is_sent else parts
     config = value.__struct_config__
@@ -376,13 +386,13 @@ def _stored_record(value: Any, fields: dict[str, Any], path: Path, form: _Form) 
     return list(parts.values()) if config.array_like else parts
 
 
-def _stored_scalar(value: Any, path: Path, form: _Form) -> Any:
-    if isinstance(value, _TEXTS):
+def _scalar_to_stored(value: Any, path: Path, form: _Form) -> Any:
+    if isinstance(value, _STRING_TYPES):
         return msgspec.to_builtins(value)
     if isinstance(value, float):
         return float(value) + 0.0 if form.is_normal else float(value)  # Adding 0.0 turns -0.0 into 0.0.
     if isinstance(value, Decimal):
-        return _normal_decimal(value) if form.is_normal and value.is_finite() else str(value)
+        return _normalize_decimal(value) if form.is_normal and value.is_finite() else str(value)
     if isinstance(value, datetime) and value.utcoffset() is not None:
         moment = plain_datetime(value)
         if form.is_normal:
@@ -395,30 +405,34 @@ def _stored_scalar(value: Any, path: Path, form: _Form) -> Any:
         return bytes(value)
     if isinstance(value, str | bytes | int):
         return as_builtin(value)
-    if isinstance(value, _PARSED):
+    if isinstance(value, _SELF_PARSING_TYPES):
         return str(value)
     if hasattr(value, "get_secret_value"):
-        raise TypeError(f"{where(path)} is a secret, which pydantic masks: give the field a serializer")
+        raise TypeError(
+            f"{describe_path(path)} is a secret, which pydantic masks: give the field a serializer"
+        )
     if "pydantic_core" in sys.modules:  # URLs and the like.
         with suppress(ValueError):
             return sys.modules["pydantic_core"].to_jsonable_python(value)
-    raise TypeError(f"{where(path)} is of type {type(value).__name__}, which cannot be stored")
+    raise TypeError(f"{describe_path(path)} is of type {type(value).__name__}, which cannot be stored")
 
 
-def _normal_decimal(number: Decimal) -> str:
-    shortest = number.normalize(_EXACT) if number else Decimal(0)
+def _normalize_decimal(number: Decimal) -> str:
+    shortest = number.normalize(_EXACT_CONTEXT) if number else Decimal(0)
     return f"{shortest:f}" if abs(shortest.adjusted()) <= _ZEROS_MAX else str(shortest)
 
 
-def _stored_key(key: Any, path: Path, form: _Form) -> str:
+def _key_to_stored(key: Any, path: Path, form: _Form) -> str:
     """Converts a dict's key to a string, as JSON requires."""
-    stored = _stored(key, path, form)
-    if type(stored) not in (str, int, float, _unfaked(datetime)):
-        raise TypeError(f"{where(path)} has a key of type {type(key).__name__}, which has no form as text")
+    stored = _to_stored(key, path, form)
+    if type(stored) not in (str, int, float, _unwrap_freezegun(datetime)):
+        raise TypeError(
+            f"{describe_path(path)} has a key of type {type(key).__name__}, which has no form as text"
+        )
     return str(msgspec.to_builtins(stored))
 
 
-def _rank(stored: Any) -> tuple[int, Any]:
+def _set_sort_key(stored: Any) -> tuple[int, Any]:
     """Returns the sort key of an element in a stored set: integers come first, then strings, then everything
     else by its encoded bytes."""
     if type(stored) is int:
@@ -432,19 +446,21 @@ def _is_model(kind: Any) -> bool:
     return pydantic is not None and issubclass(kind, pydantic.BaseModel)
 
 
-def _dumped(model: Any, form: _Form) -> Any:
+def _dump_model(model: Any, form: _Form) -> Any:
     """Returns the content of a pydantic model, as its serializers give it."""
-    names = {} if _reads_names() else {"by_alias": True}
+    alias_options = {} if _can_validate_by_name() else {"by_alias": True}
     if form.is_sent:
-        names = {"by_alias": False}
+        alias_options = {"by_alias": False}
     try:
-        return model.model_dump(round_trip=True, warnings=False, **names)
+        return model.model_dump(round_trip=True, warnings=False, **alias_options)
     except (TypeError, ValueError):  # pydantic cannot dump a set of models, since dicts have no hash.
         if isinstance(model, sys.modules["pydantic"].RootModel):
             return model.root
-        declared = type(model).model_fields
-        own = {name: getattr(model, name) for name, field in declared.items() if not field.exclude}
-        return own | (model.model_extra or {})
+        declared_fields = type(model).model_fields
+        field_values = {
+            name: getattr(model, name) for name, field in declared_fields.items() if not field.exclude
+        }
+        return field_values | (model.model_extra or {})
 
 
 def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
@@ -455,8 +471,8 @@ def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):
         return _with_sorted_fields(value.root, dump, form)
     if type(dump) is not dict:
-        is_alike = isinstance(value, list | tuple) and len(value) == len(dump)
-        return list(map(partial(_with_sorted_fields, form=form), value, dump)) if is_alike else dump
+        has_same_shape = isinstance(value, list | tuple) and len(value) == len(dump)
+        return list(map(partial(_with_sorted_fields, form=form), value, dump)) if has_same_shape else dump
     if isinstance(value, Mapping):
         return {key: _with_sorted_fields(value.get(key), part, form) for key, part in dump.items()}
     fields = fields_of(value) or {}
@@ -476,13 +492,13 @@ def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
     for name, part in parts.items():
         alias = fields[name].validation_alias if name in fields else None
         alias = getattr(alias, "choices", [alias])[0] or name
-        *outer, last = path = getattr(alias, "path", [alias])
+        *parent_keys, last_key = path = getattr(alias, "path", [alias])
         if not all(type(one) is str for one in path):
             raise TypeError(f"{kind.__name__}.{name} has an alias with an index: send a dict instead")
-        place = renamed
-        for key in outer:
-            place = place.setdefault(key, {})
-        place[last] = part
+        target = renamed
+        for key in parent_keys:
+            target = target.setdefault(key, {})
+        target[last_key] = part
     return renamed
 
 
@@ -493,24 +509,24 @@ def fields_of(value: Any) -> dict[str, Any] | None:
     names = field_names(kind)
     if names is None:
         return None
-    found = {name: part for name in names if (part := getattr(value, name, _UNSET)) is not _UNSET}
+    fields = {name: part for name in names if (part := getattr(value, name, _UNSET)) is not _UNSET}
     if _is_model(kind):
-        found |= (value.model_extra or {}) | (value.__pydantic_private__ or {})
-    return found
+        fields |= (value.model_extra or {}) | (value.__pydantic_private__ or {})
+    return fields
 
 
-def with_fields(value: Any, change: Callable[[Any], Any]) -> Any:
+def map_fields(value: Any, change: Callable[[Any], Any]) -> Any:
     """Returns a copy of a record, with ``change`` applied to each field. Returns None if the value is not a
     record."""
     kind: Any = type(value)
     names = field_names(kind)
     if names is None:
         return None
-    twin = copy(value)
+    result = copy(value)
     for name in names:
         if hasattr(value, name):
-            set_field(twin, name, change(getattr(value, name)))
-    return twin
+            set_field(result, name, change(getattr(value, name)))
+    return result
 
 
 def set_field(record: Any, name: str, value: Any) -> None:
@@ -534,45 +550,49 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
     return tuple(kind.model_fields) if _is_model(kind) else None
 
 
-def _difference(value: Any, back: Any, path: Path) -> str:
-    """Describes which part of ``value`` differs in its round-tripped copy ``back``. Returns an empty string
-    if nothing differs. The text includes no values, because they may be secret."""
-    if value is back:
+def _describe_difference(value: Any, decoded: Any, path: Path) -> str:
+    """Describes which part of ``value`` differs in its round-tripped copy ``decoded``. Returns an empty
+    string if nothing differs. The text includes no values, because they may be secret."""
+    if value is decoded:
         return ""
-    if value is _MISSING or back is _MISSING:
-        return f"{where(path)} " + ("would be lost" if back is _MISSING else "is missing")
-    is_alike = type(value) is type(back)
-    if is_alike and type(value) in _SCALARS and value == back:
+    if value is _MISSING or decoded is _MISSING:
+        return f"{describe_path(path)} " + ("would be lost" if decoded is _MISSING else "is missing")
+    has_same_type = type(value) is type(decoded)
+    if has_same_type and type(value) in _SCALARS and value == decoded:
         return ""
-    ours, theirs = _parts(value), _parts(back)
-    if ours is None or theirs is None:
-        if ours is theirs and _is_same(value, back):
+    value_parts, decoded_parts = _get_parts(value), _get_parts(decoded)
+    if value_parts is None or decoded_parts is None:
+        if value_parts is decoded_parts and _is_same(value, decoded):
             return ""
-    elif is_alike or any(isinstance(value, one) and isinstance(back, one) for one in (Mapping, list, tuple)):
-        if is_alike and isinstance(back, OrderedDict) and [*ours] != [*theirs]:
-            return f"{where(path)} would be read in another order"
-        for name in {**ours, **theirs}:
-            if found := _difference(ours.get(name, _MISSING), theirs.get(name, _MISSING), (*path, name)):
-                return found
+    elif has_same_type or any(
+        isinstance(value, one) and isinstance(decoded, one) for one in (Mapping, list, tuple)
+    ):
+        if has_same_type and isinstance(decoded, OrderedDict) and [*value_parts] != [*decoded_parts]:
+            return f"{describe_path(path)} would be read in another order"
+        for name in {**value_parts, **decoded_parts}:
+            if difference := _describe_difference(
+                value_parts.get(name, _MISSING), decoded_parts.get(name, _MISSING), (*path, name)
+            ):
+                return difference
         return ""
-    if is_alike:
-        return f"{where(path)} would be read as another value"
-    return f"{where(path)} is of type {type(value).__name__}, and would be read as {type(back).__name__}"
+    if has_same_type:
+        return f"{describe_path(path)} would be read as another value"
+    return f"{describe_path(path)} is of type {type(value).__name__}, and would be read as {type(decoded).__name__}"
 
 
-def _parts(value: Any) -> Mapping[Any, Any] | None:
+def _get_parts(value: Any) -> Mapping[Any, Any] | None:
     """Returns the parts of a record, dict, list or tuple, by name or index. Returns None for other values."""
     if isinstance(value, (list, tuple)):
         return dict(enumerate(value))
     return value if isinstance(value, Mapping) else fields_of(value)
 
 
-def _is_same(value: Any, back: Any) -> bool:
-    if isinstance(value, datetime) and isinstance(back, datetime):
+def _is_same(value: Any, decoded: Any) -> bool:
+    if isinstance(value, datetime) and isinstance(decoded, datetime):
         # In the repeated hour when daylight saving time ends, == is false across zones.
-        return value.isoformat() == back.isoformat()
+        return value.isoformat() == decoded.isoformat()
     if isinstance(value, time) and value.tzinfo is not None and value.utcoffset() is None:
         return False  # Without a date, a named zone has no offset.
-    if isinstance(value, float | Decimal) and type(value) is type(back) and str(value) == str(back):
+    if isinstance(value, float | Decimal) and type(value) is type(decoded) and str(value) == str(decoded):
         return True  # NaN does not equal itself.
-    return bool(value == back) and isinstance(value, bool) == isinstance(back, bool)
+    return bool(value == decoded) and isinstance(value, bool) == isinstance(decoded, bool)

@@ -6,10 +6,17 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from quorate.raftgroup.nopaxos import sequencing, syncing, views
-from quorate.raftgroup.nopaxos.state import Leading, Member, State, become_follower, enter_view, follow
+from quorate.raftgroup.nopaxos.state import (
+    LeaderState,
+    Member,
+    State,
+    become_follower,
+    enter_view,
+    follow_sender,
+)
 from quorate.raftgroup.ordering import (
+    GOAL_UNKNOWN,
     QUICK_PREVOTES,
-    UNHEARD,
     Ordering,
     has_output,
     has_timed_out,
@@ -41,7 +48,7 @@ STALLED_TIMEOUTS: Final = 20
 """The leader replaces a sequencer that answers heartbeats but no submissions for this many election timeouts.
 The limit is generous, because submissions may be queued after other groups' entries, and a new view would
 resend them all."""
-SUBMITTED_A_TICK: Final = 4 << 10
+SUBMITTED_BYTES_PER_TICK: Final = 4 << 10
 """The timeout for a stalled sequencer grows by one tick for each this many bytes that are in flight to it."""
 _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.SUBMIT: sequencing.on_submit,
@@ -49,14 +56,14 @@ _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.GAP_REQUEST: sequencing.on_gap_request,
     MessageKind.COPY: syncing.on_copy,
     MessageKind.HEARTBEAT: syncing.on_heartbeat,
-    MessageKind.SNAPSHOT: follow,
+    MessageKind.SNAPSHOT: follow_sender,
     MessageKind.TIMEOUT_NOW: views.on_timeout_now,
     MessageKind.VIEW_REQUEST: views.on_view_request,
     MessageKind.VIEW_REPORT: views.on_view_report,
     MessageKind.FETCH: views.on_fetch,
     MessageKind.FETCHED: views.on_fetched,
 }
-_OF_LEADERS: Final = (MessageKind.HEARTBEAT, MessageKind.SUBMIT, MessageKind.VIEW_REQUEST)
+_LEADER_MESSAGE_KINDS: Final = (MessageKind.HEARTBEAT, MessageKind.SUBMIT, MessageKind.VIEW_REQUEST)
 """The kinds of messages that only leaders and candidates send. If such a message comes from an old view, the
 receiver replies with its current view."""
 
@@ -113,28 +120,28 @@ class NoPaxosReplica(Ordering):
         s = self._state
         s.ticks = s.ticks + 1 if number is None else number + 1
         s.elapsed += 1
-        beats = s.ticks % s.config.heartbeat_ticks == 0
+        is_heartbeat_due = s.ticks % s.config.heartbeat_ticks == 0
         if s.leading is not None:
-            _tick_leader(s, s.leading, beats)
+            _tick_leader(s, s.leading, is_heartbeat_due)
         elif has_timed_out(s) and s.id in s.voters:
-            views.suspect(s)
+            views.suspect_leader(s)
         elif s.role == Role.CANDIDATE and has_timed_out(s):
             become_follower(s)
-        elif s.role == Role.CANDIDATE and beats:
+        elif s.role == Role.CANDIDATE and is_heartbeat_due:
             views.request_reports(s)
 
     def step(self, message: Message) -> None:
         s, kind = self._state, message.kind
         if kind == MessageKind.SUSPECT and message.reject:  # The sender resigns.
-            self.unreachable(message.sender)
+            self.on_unreachable(message.sender)
             if message.sender == s.trusted:
-                self.leader_down()
+                self.on_leader_down()
         elif kind == MessageKind.SUSPECT:
             views.on_suspect(s, message)
         elif kind == MessageKind.SUSPECT_REPLY:
             views.on_suspect_reply(s, message)
         elif message.term < s.term:
-            if kind in _OF_LEADERS:
+            if kind in _LEADER_MESSAGE_KINDS:
                 s.messages_after_sync.append(Message(MessageKind.LOGGED, s.id, message.sender, s.term))
         else:
             if message.term > s.term:
@@ -154,7 +161,7 @@ class NoPaxosReplica(Ordering):
             return True
         return lead is not None and (
             sequencing.may_submit(s, lead)
-            or any(syncing.may_copy(s, p) or syncing.is_untold(s, p) for p in lead.peers)
+            or any(syncing.may_copy(s, p) or syncing.needs_commit_update(s, p) for p in lead.peers)
         )
 
     def ready(self) -> Ready | None:
@@ -164,9 +171,9 @@ class NoPaxosReplica(Ordering):
                 syncing.begin_reads(s, lead)
             for p in lead.peers:
                 if syncing.may_copy(s, p):
-                    syncing.copy(s, lead, p)
-                if syncing.is_untold(s, p):
-                    syncing.tell_awaited(s, p)
+                    syncing.send_copy(s, lead, p)
+                if syncing.needs_commit_update(s, p):
+                    syncing.send_commit_update(s, p)
             while sequencing.may_submit(s, lead):
                 sequencing.submit(s, lead, s.config.append_bytes_max)
         elif s.acknowledge:
@@ -184,47 +191,47 @@ class NoPaxosReplica(Ordering):
             s.writes.append((entries[-1].term, entries[-1].index))
         return take_output(s, entries, trail_max)
 
-    def synced(self, term: Term, index: Index) -> None:
+    def on_synced(self, term: Term, index: Index) -> None:
         s = self._state
         if term == s.term:
             s.term_unsynced = False  # The view was written before its entries.
         if not s.writes or s.writes[0] != (term, index):
             return  # This sync covers the snapshot from which the replica started.
         s.writes.popleft()
-        s.rewrite = max(0, s.rewrite - 1)
-        s.log.keeps_tail = s.rewrite > 0
+        s.rewrites_pending = max(0, s.rewrites_pending - 1)
+        s.log.keeps_tail = s.rewrites_pending > 0
         if s.leading is not None:
             s.leading.own.match = index
             syncing.advance_commit(s, s.leading)
         else:
-            views.proceed(s)
+            views.continue_view_change(s)
 
     def campaign(self, *, force: bool = False, repeats: bool = True) -> None:
         s = self._state
         if s.id in s.voters and s.role not in (Role.LEADER, Role.CANDIDATE):
-            s.hurry = QUICK_PREVOTES if repeats else 0
+            s.quick_suspects = QUICK_PREVOTES if repeats else 0
             if force:
                 views.change_view(s)
             else:
-                views.suspect(s)
+                views.suspect_leader(s)
 
-    def leader_down(self) -> None:
+    def on_leader_down(self) -> None:
         s = self._state
         if s.role == Role.FOLLOWER and s.trusted != NOBODY:
             become_follower(s)
-            s.hurry, s.timeout = QUICK_PREVOTES, s.random.randrange(1, 4)
+            s.quick_suspects, s.timeout = QUICK_PREVOTES, s.random.randrange(1, 4)
 
     def resign(self) -> None:
         """Becomes a follower without a leader, and notifies all voters. A follower notifies them too, because
         it may be the sequencer, the member that assigns log indexes, which the leader must then replace."""
         s = self._state
         become_follower(s)
-        s.goal = UNHEARD
+        s.catch_up_index = GOAL_UNKNOWN
         for voter in sorted(s.voters - {s.id}):
             s.messages.append(Message(MessageKind.SUSPECT, s.id, voter, Term(0), reject=True))
 
-    def unreachable(self, replica: ReplicaId) -> None:
-        s, p = self._state, self._member(replica)
+    def on_unreachable(self, replica: ReplicaId) -> None:
+        s, p = self._state, self._get_member(replica)
         if s.leading is not None and replica == s.leading.sequencer:
             views.change_view(s, replica)
         elif p is not None:
@@ -236,7 +243,7 @@ class NoPaxosReplica(Ordering):
             s.transferee, s.transfer_elapsed = to, 0
             syncing.advance_commit(s, s.leading)
 
-    def tell_commit(self) -> None:
+    def broadcast_commit(self) -> None:
         s = self._state
         if s.leading is not None:
             syncing.send_heartbeats(s, s.leading)
@@ -245,7 +252,7 @@ class NoPaxosReplica(Ordering):
         self._state.acknowledge = True
 
     def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
-        p = self._member(member)
+        p = self._get_member(member)
         return p is not None and p.is_up and not p.needs_snapshot and p.match + entries >= self.last_index
 
     def set_membership(self, membership: Membership) -> None:
@@ -259,9 +266,9 @@ class NoPaxosReplica(Ordering):
                 views.change_view(s)
             return
         if lead is not None:
-            best = max([(p.match, p.id) for p in lead.peers if p.id in s.voters], default=None)
-            if best is not None:
-                syncing.hand_over(s, lead.members[best[1]])
+            best_successor = max([(p.match, p.id) for p in lead.peers if p.id in s.voters], default=None)
+            if best_successor is not None:
+                syncing.hand_over(s, lead.members[best_successor[1]])
         if s.role != Role.FOLLOWER:
             become_follower(s)
 
@@ -274,22 +281,22 @@ class NoPaxosReplica(Ordering):
         lead = self._state.leading
         return () if lead is None else tuple(p.id for p in lead.peers if p.needs_snapshot and not p.snapshot)
 
-    def snapshot_sending(self, member: ReplicaId, index: Index) -> None:
-        p = self._member(member)
+    def on_snapshot_started(self, member: ReplicaId, index: Index) -> None:
+        p = self._get_member(member)
         if p is not None and p.needs_snapshot:
             p.snapshot = index
 
     def awaits_snapshot(self, member: ReplicaId) -> bool:
-        p = self._member(member)
+        p = self._get_member(member)
         return p is not None and p.snapshot > 0
 
-    def snapshot_installed(self, member: ReplicaId, index: Index) -> None:
-        p = self._member(member)
+    def on_snapshot_installed(self, member: ReplicaId, index: Index) -> None:
+        p = self._get_member(member)
         if p is not None and p.needs_snapshot:
             p.snapshot, p.match = Index(0), max(p.match, index)
-            syncing.resume(self._state, p)
+            syncing.resume_replication(self._state, p)
 
-    def unneeded_by(self, members: Collection[ReplicaId]) -> Index:
+    def compaction_limit_for(self, members: Collection[ReplicaId]) -> Index:
         lead = self._state.leading
         peers = [] if lead is None else [p for p in lead.peers if p.id in members]
         needed = [p.snapshot or p.match for p in peers if p.snapshot or not p.needs_snapshot]
@@ -301,7 +308,7 @@ class NoPaxosReplica(Ordering):
         return NOBODY if lead is None else lead.sequencer
 
     def avoid_sequencers(self, members: frozenset[ReplicaId]) -> None:
-        self._state.avoided = members
+        self._state.avoided_sequencers = members
 
     def replace_sequencer(self) -> None:
         s = self._state
@@ -313,12 +320,12 @@ class NoPaxosReplica(Ordering):
         if s.leader not in (NOBODY, s.id):
             s.messages.append(Message(MessageKind.SUSPECT, s.id, s.leader, Term(0), reject=True))
 
-    def _member(self, replica: ReplicaId) -> Member | None:
+    def _get_member(self, replica: ReplicaId) -> Member | None:
         lead = self._state.leading
         return None if lead is None else lead.members.get(replica)
 
 
-def _step_leader(s: State, lead: Leading, m: Message) -> None:
+def _step_leader(s: State, lead: LeaderState, m: Message) -> None:
     p = lead.members.get(m.sender)
     if p is None:
         return
@@ -338,15 +345,17 @@ def _step_leader(s: State, lead: Leading, m: Message) -> None:
     syncing.advance_commit(s, lead)
 
 
-def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
+def _tick_leader(s: State, lead: LeaderState, is_heartbeat_due: bool) -> None:
     """Advances a leader by one tick: checks that a quorum and the sequencer (the member that assigns log
-    indexes) are alive, sends heartbeats if ``beats`` says that they are due, and times out leadership
-    transfers and requests for missing log entries."""
+    indexes) are alive, sends heartbeats if ``is_heartbeat_due`` says that they are due, and times out
+    leadership transfers and requests for missing log entries."""
     config = s.config
     lead.stalled_ticks = lead.stalled_ticks + 1 if lead.pending else 0
     timeouts = LOSING_TIMEOUTS if lead.has_lost else STALLED_TIMEOUTS
     late_ticks = lead.stalled_ticks - timeouts * config.election_ticks
-    has_failed = late_ticks > 0 and (lead.has_lost or late_ticks > lead.submitted_bytes // SUBMITTED_A_TICK)
+    has_failed = late_ticks > 0 and (
+        lead.has_lost or late_ticks > lead.submitted_bytes // SUBMITTED_BYTES_PER_TICK
+    )
     # Until a member has stored an entry of this view, even its replies to heartbeats wait for a sync.
     is_new = s.commit < lead.first or lead.members[lead.sequencer].match < lead.first
     if s.elapsed >= config.election_ticks + (s.sync_ticks if is_new else 0):
@@ -366,9 +375,9 @@ def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
     for p in lead.peers:
         p.copy_ticks = max(0, p.copy_ticks - 1)
     lead.gap_ticks += 1
-    if lead.stamped > s.log.last and lead.gap_ticks > config.heartbeat_ticks:
+    if lead.last_sequenced > s.log.last and lead.gap_ticks > config.heartbeat_ticks:
         sequencing.give_up_gap(s, lead)
     elif lead.pending:
         sequencing.submit(s, lead, 0)
-    if beats:
+    if is_heartbeat_due:
         syncing.send_heartbeats(s, lead)

@@ -7,9 +7,9 @@ its peers. If they lack it too, it logs a no-op, and commits no later slot until
 
 from __future__ import annotations
 
-from quorate.raftgroup.log import ENTRY_BYTES
+from quorate.raftgroup.log import ENTRY_OVERHEAD_BYTES
 from quorate.raftgroup.membership import members_of
-from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, State, release, slice_after
+from quorate.raftgroup.nopaxos.state import UNKNOWN, LeaderState, State, drop_buffered, slice_after
 from quorate.raftgroup.ordering import send
 from quorate.raftgroup.types import NOBODY, Entry, EntryKind, Index, Message, MessageKind
 
@@ -32,17 +32,17 @@ def propose(s: State, data: bytes, kind: int) -> Index | None:
     ticket = Index(lead.next_ticket)
     lead.next_ticket += 1
     lead.pending[ticket] = Entry(s.term, ticket, kind, data)
-    s.uncommitted_bytes += len(data) + ENTRY_BYTES
+    s.uncommitted_bytes += len(data) + ENTRY_OVERHEAD_BYTES
     return ticket
 
 
-def may_submit(s: State, lead: Leading) -> bool:
+def may_submit(s: State, lead: LeaderState) -> bool:
     """Whether the leader has proposals to send to the sequencer (the member that assigns log indexes), and
     the limit on bytes in flight allows it."""
     return lead.next_submit < lead.next_ticket and lead.submitted_bytes < s.config.inflight_bytes_max
 
 
-def submit(s: State, lead: Leading, bytes_max: int) -> None:
+def submit(s: State, lead: LeaderState, bytes_max: int) -> None:
     """Sends the leader's next proposals, up to about ``bytes_max`` bytes, to the sequencer, the member that
     assigns their log indexes. With ``bytes_max`` 0 the message is empty, and only serves to learn from the
     reply whether earlier proposals were lost."""
@@ -53,7 +53,7 @@ def submit(s: State, lead: Leading, bytes_max: int) -> None:
         if entries and size + len(entry.data) > bytes_max:
             break
         entries.append(entry)
-        size += len(entry.data) + ENTRY_BYTES
+        size += len(entry.data) + ENTRY_OVERHEAD_BYTES
         lead.next_submit += 1
     lead.submitted_bytes += size
     m = Message(
@@ -84,7 +84,7 @@ def on_submit(s: State, m: Message) -> None:
     The counter of assigned indexes is only in memory. A sequencer that has lost the counter by a restart
     rejects the submission, and the leader then changes the view.
     """
-    if s.term == s.opened_in:
+    if s.term == s.start_view:
         send(s, Message(MessageKind.ORDERED, s.id, m.sender, s.term, reject=True))
         return
     if m.sender == s.leader != s.id:
@@ -99,12 +99,14 @@ def on_submit(s: State, m: Message) -> None:
         m.entries
         if previous == m.index
         else [
-            Entry(s.term, Index(previous + 1 + at), entry.kind, entry.data)
-            for at, entry in enumerate(m.entries)
+            Entry(s.term, Index(previous + 1 + offset), entry.kind, entry.data)
+            for offset, entry in enumerate(m.entries)
         ]
     )
     receivers = sorted(members_of(s.membership) | {m.sender, s.id}) if entries else [m.sender]
-    bare = [Entry(s.term, entry.index, entry.kind, b"") for entry in entries] if m.reject else entries
+    entries_for_leader = (
+        [Entry(s.term, entry.index, entry.kind, b"") for entry in entries] if m.reject else entries
+    )
     for receiver in receivers:
         ordered = Message(
             MessageKind.ORDERED,
@@ -112,7 +114,7 @@ def on_submit(s: State, m: Message) -> None:
             receiver,
             s.term,
             index=previous,
-            entries=bare if receiver == m.sender else entries,
+            entries=entries_for_leader if receiver == m.sender else entries,
             hint=Index(m.index + 1),
             context=m.context,
         )
@@ -129,39 +131,39 @@ def on_ordered(s: State, m: Message) -> None:
     """Buffers entries to which the sequencer has assigned log indexes, and appends the entries that come next
     in the log. The message is from the sequencer, or from a peer that fills a gap in the leader's log."""
     lead = s.leading
-    if lead is None and s.held_bytes > 2 * s.config.append_bytes_max:  # The follower lags far behind.
+    if lead is None and s.buffered_bytes > 2 * s.config.append_bytes_max:  # The follower lags far behind.
         s.held.clear()
-        s.held_bytes = 0
-    for at, entry in enumerate(m.entries):
+        s.buffered_bytes = 0
+    for offset, entry in enumerate(m.entries):
         if entry.index > s.log.last and entry.index not in s.held:
-            s.held[entry.index] = m.hint + at, entry
-            s.held_bytes += len(entry.data) + ENTRY_BYTES
+            s.held[entry.index] = m.hint + offset, entry
+            s.buffered_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
     if lead is None:
-        log_held(s)
+        append_buffered(s)
         s.acknowledge = True
         return
     end = m.index + len(m.entries)
-    lead.stamped = max(lead.stamped, end)
+    lead.last_sequenced = max(lead.last_sequenced, end)
     if m.context == lead.attempt:
         lead.echo_slot, lead.echo_ticket = end, m.hint + len(m.entries)
-    decide(s, lead)
+    append_and_fill_gaps(s, lead)
 
 
-def log_held(s: State) -> None:
+def append_buffered(s: State) -> None:
     """On a follower: appends to the log the buffered entries from the sequencer, the member that assigns log
     indexes. Stops at the first index whose entry has not arrived, or is out of the order in which the leader
     proposed."""
-    while s.skipped != UNKNOWN:
-        held = s.held.get(s.log.last + 1)
-        if held is None or held[0] != s.log.last + 1 - s.skipped:
+    while s.no_op_count != UNKNOWN:
+        buffered = s.held.get(s.log.last + 1)
+        if buffered is None or buffered[0] != s.log.last + 1 - s.no_op_count:
             return
-        s.log.append(held[1])
-        release(s, s.log.last)
+        s.log.append(buffered[1])
+        drop_buffered(s, s.log.last)
 
 
 def on_gap_request(s: State, m: Message) -> None:
     """Sends the leader the entries that it lacks, if this replica's log has them."""
-    entries = () if s.skipped == UNKNOWN else slice_after(s, m.index)
+    entries = () if s.no_op_count == UNKNOWN else slice_after(s, m.index)
     send(
         s,
         Message(
@@ -171,7 +173,7 @@ def on_gap_request(s: State, m: Message) -> None:
             s.term,
             index=m.index,
             entries=entries,
-            hint=Index(m.index + 1 - s.skipped if entries else 0),
+            hint=Index(m.index + 1 - s.no_op_count if entries else 0),
         ),
     )
 
@@ -179,38 +181,38 @@ def on_gap_request(s: State, m: Message) -> None:
 # --- The leader's gaps --------------------------------------------------------------------------------
 
 
-def decide(s: State, lead: Leading) -> None:
+def append_and_fill_gaps(s: State, lead: LeaderState) -> None:
     """On the leader: appends to the log the next buffered entries from the sequencer, the member that assigns
     log indexes. An entry that is out of the order in which the leader proposed is replaced by a no-op. Then
     asks the peers for the next entry if it is missing, and schedules lost proposals to be submitted again."""
     log = s.log
-    while (held := s.held.get(log.last + 1)) is not None:
-        ticket, entry = held
-        release(s, entry.index)
-        if ticket != entry.index - s.skipped:
+    while (buffered := s.held.get(log.last + 1)) is not None:
+        ticket, entry = buffered
+        drop_buffered(s, entry.index)
+        if ticket != entry.index - s.no_op_count:
             _log_no_op(s, lead)
             continue
         entry = Entry(s.term, entry.index, entry.kind, lead.pending.pop(ticket).data)
         log.append(entry)
         lead.stalled_ticks, lead.has_lost = 0, False
         if ticket < lead.next_submit:
-            lead.submitted_bytes -= len(entry.data) + ENTRY_BYTES
+            lead.submitted_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
         else:
             lead.next_submit = ticket + 1
-    expected = log.last + 1 - s.skipped
-    if lead.stamped > log.last and lead.asked != log.last + 1:
-        lead.asked, lead.gap_ticks = log.last + 1, 0
+    expected_ticket = log.last + 1 - s.no_op_count
+    if lead.last_sequenced > log.last and lead.requested_slot != log.last + 1:
+        lead.requested_slot, lead.gap_ticks = log.last + 1, 0
         for p in lead.peers:
             if p.id in s.voters:
                 send(s, Message(MessageKind.GAP_REQUEST, s.id, p.id, s.term, index=log.last))
-    if log.last >= lead.echo_slot and expected < lead.echo_ticket:
+    if log.last >= lead.echo_slot and expected_ticket < lead.echo_ticket:
         lead.attempt += 1
         if not lead.has_lost:
             lead.stalled_ticks, lead.has_lost = 0, True
-        lead.next_submit, lead.submitted_bytes, lead.echo_ticket = expected, 0, 0
+        lead.next_submit, lead.submitted_bytes, lead.echo_ticket = expected_ticket, 0, 0
 
 
-def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
+def on_gap_reply(s: State, lead: LeaderState, m: Message) -> None:
     """Handles a peer's reply to the leader's request for missing entries. If even the sequencer, which
     numbered and distributed the entries, lacks them, then probably no replica has them. The leader then fills
     the gap with no-ops."""
@@ -220,22 +222,22 @@ def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
         give_up_gap(s, lead)
 
 
-def give_up_gap(s: State, lead: Leading) -> None:
+def give_up_gap(s: State, lead: LeaderState) -> None:
     """On the leader: stops waiting for entries that were assigned log indexes but never arrived, and fills
     their places in the log with no-ops."""
-    while s.log.last < lead.stamped and s.log.last + 1 not in s.held:
+    while s.log.last < lead.last_sequenced and s.log.last + 1 not in s.held:
         _log_no_op(s, lead)
-    decide(s, lead)
+    append_and_fill_gaps(s, lead)
     submit(s, lead, 0)
 
 
-def _log_no_op(s: State, lead: Leading) -> None:
+def _log_no_op(s: State, lead: LeaderState) -> None:
     """Appends a no-op to the leader's log, in place of an entry that was lost or out of order. Other members
     may have logged the original entry at this index, so their later entries count towards a commit only once
     they have replaced it by the no-op."""
     s.log.append(Entry(s.term, Index(s.log.last + 1), EntryKind.NO_OP, b""))
-    s.skipped += 1
-    s.uncommitted_bytes += ENTRY_BYTES
+    s.no_op_count += 1
+    s.uncommitted_bytes += ENTRY_OVERHEAD_BYTES
     lead.firm = s.log.last
     for p in lead.peers:
         p.logged = Index(0)

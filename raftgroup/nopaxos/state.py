@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorate.raftgroup.log import ENTRY_BYTES
+from quorate.raftgroup.log import ENTRY_OVERHEAD_BYTES
 from quorate.raftgroup.ordering import CommonState, random_timeout
 from quorate.raftgroup.types import (
     NOBODY,
@@ -26,7 +26,7 @@ from quorate.raftgroup.types import (
 )
 
 UNKNOWN: Final = -1
-BYTES_A_TICK: Final = 16 << 10
+BYTES_PER_TICK: Final = 16 << 10
 """The throughput, in bytes per tick, that one group can expect even on a busy link. Timeouts for large
 messages are based on this value."""
 
@@ -51,17 +51,17 @@ class Member:
     __slots__ = (
         "active",
         "context",
-        "copied",
         "copy_ticks",
+        "copy_timeouts",
         "id",
         "is_awaited",
         "is_up",
+        "last_copied",
         "logged",
         "match",
         "needs_snapshot",
-        "repeats",
+        "sent_commit",
         "snapshot",
-        "told",
         "wants_copy",
     )
 
@@ -81,25 +81,24 @@ class Member:
         """The newest ReadIndex round that the member has confirmed."""
         self.is_awaited = False
         """Whether the member's last report asked the leader to send each new commit index at once."""
-        self.told = Index(0)
+        self.sent_commit = Index(0)
         """The commit index in the last heartbeat to the member."""
         self.wants_copy = False
-        self.copied = Index(0)
+        self.last_copied = Index(0)
         """The last slot in the latest COPY message to the member."""
         self.copy_ticks = 0
         """The ticks until the latest COPY message counts as lost."""
-        self.repeats = 0
+        self.copy_timeouts = 0
         """How many COPY messages in a row have timed out."""
         self.needs_snapshot = False
         self.snapshot = Index(0)
         """The last slot of the snapshot that is being sent; 0 if none is."""
 
 
-class Leading:
+class LeaderState:
     """The state of a view's leader."""
 
     __slots__ = (
-        "asked",
         "attempt",
         "echo_slot",
         "echo_ticket",
@@ -108,22 +107,25 @@ class Leading:
         "gap_ticks",
         "has_lost",
         "is_sealed",
+        "last_sequenced",
         "members",
         "next_submit",
         "next_ticket",
         "own",
         "peers",
         "pending",
+        "requested_slot",
         "sequencer",
         "stalled_ticks",
-        "stamped",
         "submitted_bytes",
     )
 
-    def __init__(self, own: ReplicaId, members: list[ReplicaId], sequencer: ReplicaId, first: Index) -> None:
+    def __init__(
+        self, own_id: ReplicaId, members: list[ReplicaId], sequencer: ReplicaId, first: Index
+    ) -> None:
         self.members: Final = {member: Member(member) for member in members}
-        self.own: Final = self.members[own]
-        self.peers: Final = [p for p in self.members.values() if p.id != own]
+        self.own: Final = self.members[own_id]
+        self.peers: Final = [p for p in self.members.values() if p.id != own_id]
         self.sequencer: Final = sequencer
         self.first: Final = first
         """The slot of the empty entry with which the view begins."""
@@ -155,9 +157,9 @@ class Leading:
         """Whether a submission was lost since a proposal last entered the log."""
 
         # State for filling gaps in the log.
-        self.stamped: int = first
+        self.last_sequenced: int = first
         """The last log index that the sequencer is known to have assigned."""
-        self.asked = 0
+        self.requested_slot = 0
         """The missing slot that the peers were last asked for."""
         self.gap_ticks = 0
 
@@ -168,26 +170,26 @@ class State(CommonState):
 
     __slots__ = (
         "acknowledge",
-        "agreed",
-        "avoided",
+        "avoided_sequencers",
+        "buffered_bytes",
         "counter",
         "failures",
         "fetched",
         "fetched_until",
         "held",
-        "held_bytes",
-        "hurry",
+        "highest_reported_view",
         "is_fetching",
         "leader_last",
         "leading",
         "matched",
-        "newest",
-        "opened_in",
+        "no_op_count",
+        "quick_suspects",
+        "replaced_sequencer",
         "reports",
-        "rewrite",
-        "shunned",
-        "skipped",
+        "rewrites_pending",
         "source",
+        "start_view",
+        "suspecting_members",
         "ticks",
         "trusted",
         "writes",
@@ -208,17 +210,17 @@ class State(CommonState):
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
         self.ticks = 0
-        self.leading: Leading | None = None
+        self.leading: LeaderState | None = None
         self.writes: Final[deque[tuple[Term, Index]]] = deque()
         """The last entry of each write that is not synced yet."""
-        self.rewrite = 0
+        self.rewrites_pending = 0
         """How many more writes must be synced before all replaced entries are overwritten in the store."""
 
         # The log in this view.
         self.matched = self.commit
         """The last slot up to which this log is known to equal the leader's log or, on a candidate, the log
         of ``source``."""
-        self.skipped = UNKNOWN
+        self.no_op_count = UNKNOWN
         """The number of this view's no-ops in the log. After the last no-op, ``ticket == slot - skipped``.
 
         It is ``UNKNOWN`` until the whole log was compared with the leader's. Until then the replica logs no
@@ -226,13 +228,13 @@ class State(CommonState):
         """
         self.held: Final[dict[int, tuple[int, Entry]]] = {}
         """The entries from the sequencer that cannot be logged yet, as (ticket, entry) by slot."""
-        self.held_bytes = 0
+        self.buffered_bytes = 0
         self.leader_last = Index(0)
         self.acknowledge = False
         """Whether the next Ready tells the leader where the log ends."""
 
         # State for the role of sequencer.
-        self.opened_in: Final = self.term
+        self.start_view: Final = self.term
         """The view in which this replica started. It must not be that view's sequencer, because it may have
         assigned slots before its restart, and no longer knows which."""
         self.counter = 0
@@ -242,11 +244,11 @@ class State(CommonState):
         self.trusted = NOBODY
         """The leader or candidate that this replica currently supports. ``elapsed`` counts the ticks since
         the last message from it."""
-        self.agreed: dict[ReplicaId, bool] = {}
+        self.suspecting_members: dict[ReplicaId, bool] = {}
         """The members that suspect the leader, too."""
-        self.newest = Term(0)
+        self.highest_reported_view = Term(0)
         """The highest view that a member has reported when it agreed that the leader is lost."""
-        self.hurry = 0
+        self.quick_suspects = 0
         """How many more times this replica may repeat its SUSPECT messages at short intervals."""
         self.failures = 0
         """How many view changes in a row this replica has begun without success."""
@@ -257,10 +259,10 @@ class State(CommonState):
         self.fetched = self.fetched_until = 0
         """The slot after which this replica last sent entries to a candidate, and the tick until which those
         entries count as in flight."""
-        self.shunned = NOBODY
+        self.replaced_sequencer = NOBODY
         """The sequencer that is being replaced. The candidate asks it for its report last, because the first
         voter to report becomes the next sequencer."""
-        self.avoided: frozenset[ReplicaId] = frozenset()
+        self.avoided_sequencers: frozenset[ReplicaId] = frozenset()
         """The members that the driver has asked not to choose as the sequencer."""
 
 
@@ -271,7 +273,7 @@ def become_follower(s: State) -> None:
         s.reads.drop()
         s.uncommitted_bytes = 0
         s.transferee = NOBODY
-        s.skipped = UNKNOWN
+        s.no_op_count = UNKNOWN
     s.role = Role.FOLLOWER
     s.leader = s.trusted = NOBODY
     s.elapsed = 0
@@ -283,12 +285,12 @@ def enter_view(s: State, view: Term) -> None:
     earlier view's sequencer (the member that assigns log indexes) sends."""
     become_follower(s)
     s.term, s.vote, s.term_unsynced = view, NOBODY, True
-    s.matched, s.skipped, s.leader_last, s.acknowledge, s.counter = s.commit, UNKNOWN, Index(0), False, 0
+    s.matched, s.no_op_count, s.leader_last, s.acknowledge, s.counter = s.commit, UNKNOWN, Index(0), False, 0
     s.held.clear()
-    s.held_bytes = s.fetched_until = 0
+    s.buffered_bytes = s.fetched_until = 0
 
 
-def follow(s: State, m: Message) -> None:
+def follow_sender(s: State, m: Message) -> None:
     """Becomes a follower of the sender of ``m``, which is the leader of this view, and restarts the election
     timer."""
     if s.leader != m.sender:
@@ -298,19 +300,19 @@ def follow(s: State, m: Message) -> None:
             s.matched = s.commit
         become_follower(s)
         s.leader = s.trusted = s.vote = m.sender
-        s.failures = s.hurry = 0
+        s.failures = s.quick_suspects = 0
     s.elapsed = 0
 
 
-def release(s: State, slot: int) -> None:
+def drop_buffered(s: State, slot: int) -> None:
     """Drops the entry with the log index ``slot`` from the buffer of entries that have arrived but could not
     be appended to the log yet."""
-    held = s.held.pop(slot, None)
-    if held is not None:
-        s.held_bytes -= len(held[1].data) + ENTRY_BYTES
+    buffered = s.held.pop(slot, None)
+    if buffered is not None:
+        s.buffered_bytes -= len(buffered[1].data) + ENTRY_OVERHEAD_BYTES
 
 
-def adopt(s: State, entries: Sequence[Entry], commit: Index) -> None:
+def merge_entries(s: State, entries: Sequence[Entry], commit: Index) -> None:
     """Merges entries of another replica's log into this log, and advances the commit index towards
     ``commit``. Both logs must be known to match before the first entry:
     ``entries[0].index <= s.matched + 1``.
@@ -321,19 +323,19 @@ def adopt(s: State, entries: Sequence[Entry], commit: Index) -> None:
     proposals that follow the replaced one in this log.
     """
     log = s.log
-    for at, entry in enumerate(entries):
+    for position, entry in enumerate(entries):
         if entry.index <= s.matched:
             continue
         if entry.index <= log.last:
-            own = log.slice(entry.index, Index(entry.index + 1), 0)[0]
-            if own.term == entry.term and own.kind == entry.kind:
+            own_entry = log.slice(entry.index, Index(entry.index + 1), 0)[0]
+            if own_entry.term == entry.term and own_entry.kind == entry.kind:
                 continue
             log.truncate(entry.index)
-            log.keeps_tail, s.rewrite = True, len(s.writes) + 1
-        log.extend(entries[at:])
+            log.keeps_tail, s.rewrites_pending = True, len(s.writes) + 1
+        log.extend(entries[position:])
         break
     for entry in entries:
-        release(s, entry.index)
+        drop_buffered(s, entry.index)
     s.matched = max(s.matched, entries[-1].index)
     s.commit = max(s.commit, min(commit, s.matched))
 
@@ -350,10 +352,10 @@ def slice_after(s: State, previous: int) -> Sequence[Entry]:
 def ticks_to_send(entries: Sequence[Entry]) -> int:
     """The ticks after which a message with these entries counts as lost. Larger messages get more time,
     because resending them early would saturate a slow link."""
-    return 1 + sum([len(entry.data) for entry in entries]) // BYTES_A_TICK
+    return 1 + sum([len(entry.data) for entry in entries]) // BYTES_PER_TICK
 
 
-def last_of_kind(s: State, kinds: tuple[int, ...], after: Index, until: Index) -> Index:
+def find_last_of_kind(s: State, kinds: tuple[int, ...], after: Index, until: Index) -> Index:
     """The last log index with ``after < index <= until`` whose entry has one of ``kinds``; ``after`` if there
     is none."""
     last_slot = after
@@ -365,7 +367,7 @@ def last_of_kind(s: State, kinds: tuple[int, ...], after: Index, until: Index) -
     return last_slot
 
 
-def own_report(s: State) -> Report:
+def make_own_report(s: State) -> Report:
     """Summarises this replica's log for a view change."""
-    firm = last_of_kind(s, (EntryKind.NO_OP, EntryKind.EMPTY), s.commit, s.log.last)
+    firm = find_last_of_kind(s, (EntryKind.NO_OP, EntryKind.EMPTY), s.commit, s.log.last)
     return Report(s.log.last_term, firm, s.log.last, s.commit)

@@ -10,21 +10,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.raftgroup.nopaxos.sequencing import decide, log_held
+from quorate.raftgroup.nopaxos.sequencing import append_and_fill_gaps, append_buffered
 from quorate.raftgroup.nopaxos.state import (
     UNKNOWN,
-    Leading,
+    LeaderState,
     Member,
     State,
-    adopt,
-    follow,
+    follow_sender,
+    merge_entries,
     slice_after,
     ticks_to_send,
 )
-from quorate.raftgroup.ordering import hear_goal, send
+from quorate.raftgroup.ordering import record_catch_up_index, send
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
-from quorate.raftgroup.types import NOBODY, Index, Message, MessageKind, lost_entries
+from quorate.raftgroup.types import NOBODY, Index, Message, MessageKind, lost_entries_error
 
 _DOUBLINGS_MAX: Final = 3
 
@@ -36,7 +36,7 @@ def acknowledge(s: State) -> None:
     The message is sent after the next sync to disk."""
     s.acknowledge = False
     if s.leader != NOBODY:
-        has_gap = bool(s.held) or s.leader_last > (s.matched if s.skipped == UNKNOWN else s.log.last)
+        has_gap = bool(s.held) or s.leader_last > (s.matched if s.no_op_count == UNKNOWN else s.log.last)
         s.messages_after_sync.append(
             Message(
                 MessageKind.LOGGED,
@@ -47,16 +47,16 @@ def acknowledge(s: State) -> None:
                 commit=s.matched,
                 reject=has_gap,
                 hint=Index(int(s.is_awaited)),
-                context=s.skipped + 1,
+                context=s.no_op_count + 1,
             )
         )
 
 
-def trust(s: State, match: Index, commit: Index) -> None:
+def accept_match(s: State, match: Index, commit: Index) -> None:
     """Records the leader's statement that this log equals the leader's up to ``match``, and advances the
     commit index within the matching part."""
     if match > s.log.last:
-        raise lost_entries(s.id, s.log.last, match)
+        raise lost_entries_error(s.id, s.log.last, match)
     s.matched = max(s.matched, match)
     s.commit = max(s.commit, min(commit, s.matched))
 
@@ -64,24 +64,24 @@ def trust(s: State, match: Index, commit: Index) -> None:
 def on_copy(s: State, m: Message) -> None:
     """On a follower: merges entries that the leader has sent from its own log (a COPY message), to fill a gap
     or to replace entries that differ."""
-    follow(s, m)
-    trust(s, m.index, m.commit)
-    adopt(s, m.entries, m.commit)
+    follow_sender(s, m)
+    accept_match(s, m.index, m.commit)
+    merge_entries(s, m.entries, m.commit)
     if s.log.last == m.entries[-1].index:
-        s.skipped = m.context - 1
-        log_held(s)
+        s.no_op_count = m.context - 1
+        append_buffered(s)
     s.leader_last = max(s.leader_last, m.hint)
-    hear_goal(s, m.hint)
+    record_catch_up_index(s, m.hint)
     s.acknowledge = True
 
 
 def on_heartbeat(s: State, m: Message) -> None:
     """Handles a heartbeat on a follower: advances the commit index, and reports where this log ends if the
     leader does not know it to be complete."""
-    follow(s, m)
-    trust(s, m.hint, m.commit)
+    follow_sender(s, m)
+    accept_match(s, m.hint, m.commit)
     s.leader_last = max(s.leader_last, m.index)
-    hear_goal(s, m.index)
+    record_catch_up_index(s, m.index)
     s.acknowledge = s.acknowledge or m.hint < m.index
     if not m.reject:
         send(s, Message(MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, context=m.context))
@@ -90,37 +90,37 @@ def on_heartbeat(s: State, m: Message) -> None:
 # --- The leader ---------------------------------------------------------------------------------------
 
 
-def on_logged(s: State, lead: Leading, p: Member, m: Message) -> None:
+def on_logged(s: State, lead: LeaderState, p: Member, m: Message) -> None:
     """Handles a member's report of how far its log is durable. Members get most entries from the sequencer,
     which assigns log indexes, and the leader may have replaced some of them by no-ops. So these entries count
     towards a commit only if the member has all of the leader's no-ops."""
     p.active = p.is_up = True
     p.match, p.is_awaited = max(p.match, m.commit), m.hint == 1
-    if m.context == s.skipped + 1:
+    if m.context == s.no_op_count + 1:
         p.logged = max(p.logged, m.index)
-        if p.id == lead.sequencer and m.index > lead.stamped:
+        if p.id == lead.sequencer and m.index > lead.last_sequenced:
             # The sequencer sent ORDERED for these slots before this report, so the ORDERED message was lost.
-            lead.stamped = m.index
-            decide(s, lead)
+            lead.last_sequenced = m.index
+            append_and_fill_gaps(s, lead)
     p.wants_copy = m.reject or p.match < lead.firm
-    resume(s, p)
+    resume_replication(s, p)
 
 
-def resume(s: State, p: Member) -> None:
+def resume_replication(s: State, p: Member) -> None:
     """Stops waiting for a snapshot for the member, if the leader's log still has all entries that the member
     lacks."""
     if p.needs_snapshot and p.match + 1 >= s.log.first():
         p.needs_snapshot, p.snapshot = False, Index(0)
 
 
-def advance_commit(s: State, lead: Leading) -> None:
+def advance_commit(s: State, lead: LeaderState) -> None:
     """Commits the entries that are durable on a majority, provided that they include the current view's first
     entry. Completes a leadership transfer once the new leader has the whole log, and all of it is
     committed."""
     last = s.log.last
     for p in lead.peers:
         p.match = max(p.match, min(p.logged, last))
-    members, index = lead.members, _of_majority(s, lead, lambda p: p.match)
+    members, index = lead.members, _compute_quorum_value(s, lead, lambda p: p.match)
     if index > s.commit and index >= lead.first:
         s.commit = Index(index)
     if s.transferee != NOBODY and not lead.pending and members[s.transferee].match == last == s.commit:
@@ -135,11 +135,11 @@ def hand_over(s: State, p: Member) -> None:
 def may_copy(s: State, p: Member) -> bool:
     """Whether the leader should send the member entries from its own log now: the member lacks entries and
     has asked for them, needs no snapshot, and no earlier message with such entries is in flight."""
-    is_free = not p.copy_ticks or p.match >= p.copied
-    return p.wants_copy and is_free and p.match < s.log.last and not p.needs_snapshot
+    is_link_free = not p.copy_ticks or p.match >= p.last_copied
+    return p.wants_copy and is_link_free and p.match < s.log.last and not p.needs_snapshot
 
 
-def copy(s: State, lead: Leading, p: Member) -> None:
+def send_copy(s: State, lead: LeaderState, p: Member) -> None:
     """Sends the member ``p`` the next entries that it lacks from the leader's log. If compaction has removed
     them, marks the member as needing a snapshot instead."""
     entries = slice_after(s, p.match)
@@ -147,9 +147,9 @@ def copy(s: State, lead: Leading, p: Member) -> None:
         p.needs_snapshot = True
         return
     # A large COPY message may still be in transit on a slow link, so each retry doubles the timeout.
-    p.repeats = min(p.repeats + 1, _DOUBLINGS_MAX) if p.match < p.copied else 0
-    p.wants_copy, p.copied = False, entries[-1].index
-    p.copy_ticks = 1 + ((ticks_to_send(entries) - 1) << p.repeats)
+    p.copy_timeouts = min(p.copy_timeouts + 1, _DOUBLINGS_MAX) if p.match < p.last_copied else 0
+    p.wants_copy, p.last_copied = False, entries[-1].index
+    p.copy_ticks = 1 + ((ticks_to_send(entries) - 1) << p.copy_timeouts)
     send(
         s,
         Message(
@@ -161,12 +161,12 @@ def copy(s: State, lead: Leading, p: Member) -> None:
             commit=s.commit,
             entries=entries,
             hint=s.log.last,
-            context=s.skipped + 1 if p.copied >= lead.firm else 0,
+            context=s.no_op_count + 1 if p.last_copied >= lead.firm else 0,
         ),
     )
 
 
-def send_heartbeats(s: State, lead: Leading) -> None:
+def send_heartbeats(s: State, lead: LeaderState) -> None:
     """Sends every member a heartbeat. A member that has replied since the leader last checked its quorum need
     not reply again, unless reads wait or proposals are slow to reach the log. Slow proposals suggest a
     saturated link, on which a reply that is requested only after one quorum check may come too late for the
@@ -177,13 +177,13 @@ def send_heartbeats(s: State, lead: Leading) -> None:
         _send_heartbeat(s, p, s.log.last, context, needs_no_reply=p.active and p.is_up and is_prompt)
 
 
-def is_untold(s: State, p: Member) -> bool:
+def needs_commit_update(s: State, p: Member) -> bool:
     """Returns whether the member ``p`` should be sent the commit index now: clients are waiting at that
     member, and it has committed entries that it does not yet know to be committed."""
-    return p.is_awaited and p.told < s.commit and p.told < p.match
+    return p.is_awaited and p.sent_commit < s.commit and p.sent_commit < p.match
 
 
-def tell_awaited(s: State, p: Member) -> None:
+def send_commit_update(s: State, p: Member) -> None:
     """Sends a member the commit index in a heartbeat. The heartbeat does not announce the leader's newest
     entries, because the member would then request a copy of entries that the sequencer is about to
     deliver."""
@@ -191,7 +191,7 @@ def tell_awaited(s: State, p: Member) -> None:
 
 
 def _send_heartbeat(s: State, p: Member, last: Index, context: int, *, needs_no_reply: bool) -> None:
-    p.told = min(p.match, s.commit)
+    p.sent_commit = min(p.match, s.commit)
     send(
         s,
         Message(
@@ -200,7 +200,7 @@ def _send_heartbeat(s: State, p: Member, last: Index, context: int, *, needs_no_
             p.id,
             s.term,
             index=last,
-            commit=p.told,
+            commit=p.sent_commit,
             reject=needs_no_reply,
             hint=p.match,
             context=context,
@@ -209,7 +209,7 @@ def _send_heartbeat(s: State, p: Member, last: Index, context: int, *, needs_no_
     )
 
 
-def on_heartbeat_reply(s: State, lead: Leading, p: Member, m: Message) -> None:
+def on_heartbeat_reply(s: State, lead: LeaderState, p: Member, m: Message) -> None:
     """Handles a heartbeat's reply: marks the member as active, and confirms ReadIndex rounds."""
     p.active = True
     p.is_up = p.is_up or p.match >= lead.first
@@ -218,7 +218,7 @@ def on_heartbeat_reply(s: State, lead: Leading, p: Member, m: Message) -> None:
         _confirm_reads(s, lead)
 
 
-def begin_reads(s: State, lead: Leading) -> None:
+def begin_reads(s: State, lead: LeaderState) -> None:
     """Begins a ReadIndex round for the waiting reads: sends heartbeats, whose replies confirm that this
     replica still leads. Does nothing until the first entry of the current view is committed."""
     if s.commit >= lead.first and len(s.reads.rounds) < ROUNDS_MAX:
@@ -227,15 +227,15 @@ def begin_reads(s: State, lead: Leading) -> None:
         _confirm_reads(s, lead)
 
 
-def _confirm_reads(s: State, lead: Leading) -> None:
-    s.reads.confirm(_of_majority(s, lead, lambda p: p.context))
+def _confirm_reads(s: State, lead: LeaderState) -> None:
+    s.reads.confirm(_compute_quorum_value(s, lead, lambda p: p.context))
 
 
-def _of_majority(s: State, lead: Leading, reached: Callable[[Member], int]) -> int:
-    """The highest value of ``reached(member)``, such as a log index, that a majority of the voters has
+def _compute_quorum_value(s: State, lead: LeaderState, get_value: Callable[[Member], int]) -> int:
+    """The highest value of ``get_value(member)``, such as a log index, that a majority of the voters has
     reached."""
     members, membership = lead.members, s.membership
     return joint_index(
-        [reached(members[voter]) for voter in membership.incoming],
-        [reached(members[voter]) for voter in membership.outgoing],
+        [get_value(members[voter]) for voter in membership.incoming],
+        [get_value(members[voter]) for voter in membership.outgoing],
     )

@@ -11,22 +11,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.raftgroup.log import ENTRY_BYTES
+from quorate.raftgroup.log import ENTRY_OVERHEAD_BYTES
 from quorate.raftgroup.membership import members_of
 from quorate.raftgroup.nopaxos.state import (
-    Leading,
+    LeaderState,
     Report,
     State,
-    adopt,
     become_follower,
     enter_view,
-    last_of_kind,
-    own_report,
+    find_last_of_kind,
+    make_own_report,
+    merge_entries,
     slice_after,
     ticks_to_send,
 )
-from quorate.raftgroup.nopaxos.syncing import send_heartbeats, trust
-from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, random_timeout, send
+from quorate.raftgroup.nopaxos.syncing import accept_match, send_heartbeats
+from quorate.raftgroup.ordering import QUICK_TICKS, TIMEOUT_DOUBLINGS_MAX, random_timeout, send
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (
     NOBODY,
@@ -46,38 +46,38 @@ UNAPPLIED_MAX: Final = 256
 # --- Suspecting ---------------------------------------------------------------------------------------
 
 
-def suspect(s: State) -> None:
+def suspect_leader(s: State) -> None:
     """Asks the voters whether they have lost the leader, too. A majority must agree, so a single partitioned
     replica cannot force a view change."""
     become_follower(s)
     s.role = Role.PRE_CANDIDATE
-    if s.hurry:
-        s.hurry -= 1
+    if s.quick_suspects:
+        s.quick_suspects -= 1
         s.timeout = s.random.randrange(*QUICK_TICKS)
-    s.agreed = {s.id: True}
+    s.suspecting_members = {s.id: True}
     for voter in sorted(s.voters - {s.id}):
         s.messages.append(Message(MessageKind.SUSPECT, s.id, voter, Term(0)))
-    _count_agreed(s)
+    _change_view_if_agreed(s)
 
 
 def on_suspect(s: State, m: Message) -> None:
     """Replies to a voter that suspects the leader, if this replica agrees. It does not agree if it is a
     leader or candidate itself, or has recently heard from another leader or candidate."""
-    is_waiting = s.trusted not in (NOBODY, m.sender) and s.elapsed < s.config.election_ticks
-    if not is_waiting and s.role not in (Role.LEADER, Role.CANDIDATE):
+    has_live_leader = s.trusted not in (NOBODY, m.sender) and s.elapsed < s.config.election_ticks
+    if not has_live_leader and s.role not in (Role.LEADER, Role.CANDIDATE):
         s.messages.append(Message(MessageKind.SUSPECT_REPLY, s.id, m.sender, Term(0), hint=Index(s.term)))
 
 
 def on_suspect_reply(s: State, m: Message) -> None:
     """Counts a voter that also suspects the leader, and begins a view change once a majority does."""
     if s.role == Role.PRE_CANDIDATE:
-        s.agreed[m.sender] = True
-        s.newest = max(s.newest, Term(m.hint))
-        _count_agreed(s)
+        s.suspecting_members[m.sender] = True
+        s.highest_reported_view = max(s.highest_reported_view, Term(m.hint))
+        _change_view_if_agreed(s)
 
 
-def _count_agreed(s: State) -> None:
-    if joint_vote(s.membership, s.agreed) == Vote.WON:
+def _change_view_if_agreed(s: State) -> None:
+    if joint_vote(s.membership, s.suspecting_members) == Vote.WON:
         change_view(s)
 
 
@@ -88,40 +88,40 @@ def on_timeout_now(s: State, m: Message) -> None:
 
     This replica becomes a candidate even if an entry in its log has removed it from the group. It may be
     the only reachable replica that has that entry, so that the others can get the entry from nowhere else."""
-    trust(s, m.hint, m.commit)
+    accept_match(s, m.hint, m.commit)
     _become_candidate(s, NOBODY)
 
 
 # --- Reporting ----------------------------------------------------------------------------------------
 
 
-def change_view(s: State, shunned: ReplicaId = NOBODY) -> None:
+def change_view(s: State, replaced_sequencer: ReplicaId = NOBODY) -> None:
     """Begins a view change with this replica as the candidate. A replica that is no voter becomes a follower
-    instead. ``shunned`` is the previous sequencer, which assigns log indexes, if it should not get that role
-    again."""
+    instead. ``replaced_sequencer`` is the previous sequencer, which assigns log indexes, if it should not get
+    that role again."""
     if s.id in s.voters:
-        _become_candidate(s, shunned)
+        _become_candidate(s, replaced_sequencer)
     else:
         become_follower(s)
 
 
-def _become_candidate(s: State, shunned: ReplicaId) -> None:
-    voters, view = sorted(s.voters | {s.id}), max(s.term, s.newest) + 1
+def _become_candidate(s: State, replaced_sequencer: ReplicaId) -> None:
+    voters, view = sorted(s.voters | {s.id}), max(s.term, s.highest_reported_view) + 1
     enter_view(s, Term(view + (voters.index(s.id) - view) % len(voters)))
     s.role, s.vote = Role.CANDIDATE, s.id
-    s.timeout = random_timeout(s) << min(s.failures, FAILURES_MAX)
+    s.timeout = random_timeout(s) << min(s.failures, TIMEOUT_DOUBLINGS_MAX)
     s.failures += 1
-    s.reports, s.source, s.shunned = {}, NOBODY, shunned
+    s.reports, s.source, s.replaced_sequencer = {}, NOBODY, replaced_sequencer
     request_reports(s)
 
 
 def request_reports(s: State) -> None:
     """On a candidate: asks the voters for summaries of their logs, once the new view is durable, and repeats
     any unanswered request for missing entries. The requests also restart the voters' election timers."""
-    for voter in sorted(s.voters - {s.id, s.shunned}):
+    for voter in sorted(s.voters - {s.id, s.replaced_sequencer}):
         s.messages_after_sync.append(Message(MessageKind.VIEW_REQUEST, s.id, voter, s.term))
-    s.shunned, s.is_fetching = NOBODY, False
-    proceed(s)
+    s.replaced_sequencer, s.is_fetching = NOBODY, False
+    continue_view_change(s)
 
 
 def on_view_request(s: State, m: Message) -> None:
@@ -131,18 +131,18 @@ def on_view_request(s: State, m: Message) -> None:
     if s.vote in (NOBODY, m.sender) and s.leader == NOBODY:
         become_follower(s)
         s.vote = s.trusted = m.sender
-        own = own_report(s)
+        report = make_own_report(s)
         s.messages_after_sync.append(
             Message(
                 MessageKind.VIEW_REPORT,
                 s.id,
                 m.sender,
                 s.term,
-                index=own.last,
-                log_term=own.view,
-                commit=own.commit,
-                hint=own.firm,
-                reject=s.id in s.avoided,
+                index=report.last,
+                log_term=report.view,
+                commit=report.commit,
+                hint=report.firm,
+                reject=s.id in s.avoided_sequencers,
             )
         )
 
@@ -152,59 +152,59 @@ def on_view_report(s: State, m: Message) -> None:
     if s.role == Role.CANDIDATE and m.sender not in s.reports:
         s.term_unsynced = False  # The request was sent after a sync, so the view is durable.
         s.reports[m.sender] = Report(m.log_term, m.hint, m.index, m.commit, m.reject)
-        proceed(s)
+        continue_view_change(s)
 
 
 # --- Merging ------------------------------------------------------------------------------------------
 
 
-def proceed(s: State) -> None:
+def continue_view_change(s: State) -> None:
     """Takes a candidate's next step in a view change. Once a majority of the voters has reported its logs,
     the candidate fetches the entries that it lacks from them, and then becomes the leader."""
     if s.role != Role.CANDIDATE or s.is_fetching:
         return
     if joint_vote(s.membership, dict.fromkeys([s.id, *s.reports], True)) != Vote.WON:
         return
-    source = _next_source(s)
+    source = _choose_fetch_source(s)
     if source != NOBODY:
         s.source, s.is_fetching = source, True
         send(s, Message(MessageKind.FETCH, s.id, source, s.term, index=s.matched))
-    elif not s.writes and s.log.unwritten > s.log.last and not _lacks_membership(s):
-        _lead(s)
+    elif not s.writes and s.log.unwritten > s.log.last and not _has_unapplied_membership(s):
+        _become_leader(s)
 
 
-def _next_source(s: State) -> ReplicaId:
+def _choose_fetch_source(s: State) -> ReplicaId:
     """During a view change: returns the replica from which the candidate must fetch entries next, or
     ``NOBODY`` if it has all that it needs. Sets ``s.matched`` to the log index after which to fetch."""
-    own = best = own_report(s)
+    local_report = best_report = make_own_report(s)
     source = NOBODY
     for replica, report in s.reports.items():
-        if (report.view, report.firm) > (best.view, best.firm):
-            source, best = replica, report
+        if (report.view, report.firm) > (best_report.view, best_report.firm):
+            source, best_report = replica, report
     if source != NOBODY:
         if source != s.source:
             s.matched = s.commit
         return source
     for replica, report in s.reports.items():
-        if report.view == own.view and report.last > best.last:
-            source, best = replica, report
-    s.matched = own.last
+        if report.view == local_report.view and report.last > best_report.last:
+            source, best_report = replica, report
+    s.matched = local_report.last
     return source
 
 
-def _lacks_membership(s: State) -> bool:
+def _has_unapplied_membership(s: State) -> bool:
     """Whether the candidate may have a committed change of membership still to apply. It must not lead before
     it has applied that change, because the change may alter which voters form a majority."""
     if s.commit - s.applied > UNAPPLIED_MAX:
         return True
-    return last_of_kind(s, (EntryKind.MEMBERSHIP,), s.applied, s.commit) > s.applied
+    return find_last_of_kind(s, (EntryKind.MEMBERSHIP,), s.applied, s.commit) > s.applied
 
 
 def on_fetch(s: State, m: Message) -> None:
     """Sends the candidate the requested part of this replica's log, unless the same part is already in
     flight."""
-    is_on_its_way = m.index == s.fetched and s.ticks < s.fetched_until
-    if s.vote == m.sender and s.leader == NOBODY and not is_on_its_way:
+    is_in_flight = m.index == s.fetched and s.ticks < s.fetched_until
+    if s.vote == m.sender and s.leader == NOBODY and not is_in_flight:
         entries = slice_after(s, m.index)
         s.fetched, s.fetched_until = m.index, s.ticks + ticks_to_send(entries)
         send(
@@ -221,9 +221,9 @@ def on_fetched(s: State, m: Message) -> None:
     if s.role != Role.CANDIDATE or m.sender != s.source or m.index != s.matched:
         return
     if m.entries and m.entries[0].term >= (s.log.term(m.index) or 0):
-        adopt(s, m.entries, m.commit)
+        merge_entries(s, m.entries, m.commit)
         s.elapsed, s.is_fetching = 0, False
-        proceed(s)
+        continue_view_change(s)
     else:
         become_follower(s)
         send(s, Message(MessageKind.TIMEOUT_NOW, s.id, m.sender, s.term))
@@ -239,21 +239,21 @@ def _choose_sequencer(s: State) -> ReplicaId:
     """
     voters = [voter for voter in s.reports if voter in s.membership.incoming]
     for voter in voters:
-        if voter not in s.avoided and not s.reports[voter].declines:
+        if voter not in s.avoided_sequencers and not s.reports[voter].declines:
             return voter
     return voters[0] if voters and s.id not in s.voters else s.id
 
 
-def _lead(s: State) -> None:
+def _become_leader(s: State) -> None:
     """Makes the candidate the leader of its view, and chooses the sequencer, the member that assigns log
     indexes."""
     first = Index(s.log.last + 1)
     sequencer = _choose_sequencer(s)
-    lead = s.leading = Leading(s.id, sorted(members_of(s.membership) | {s.id}), sequencer, first)
-    s.role, s.leader, s.goal = Role.LEADER, s.id, Index(0)
-    s.elapsed = s.failures = s.hurry = s.skipped = 0
+    lead = s.leading = LeaderState(s.id, sorted(members_of(s.membership) | {s.id}), sequencer, first)
+    s.role, s.leader, s.catch_up_index = Role.LEADER, s.id, Index(0)
+    s.elapsed = s.failures = s.quick_suspects = s.no_op_count = 0
     s.log.append(Entry(s.term, first, EntryKind.EMPTY, b""))
-    s.uncommitted_bytes = ENTRY_BYTES
+    s.uncommitted_bytes = ENTRY_OVERHEAD_BYTES
     if s.id not in s.voters:
         s.transferee = sequencer
     for p in lead.peers:

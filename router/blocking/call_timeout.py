@@ -29,11 +29,11 @@ class CallTimeout:
         self._tasks: Final = tasks
         self._cancel: Final = cancel
         self._calls: Final[set[Call]] = set()
-        self._is_looking = False
-        self._held_up: dict[Call, float] = {}
+        self._is_polling = False
+        self._stalled_seconds: dict[Call, float] = {}
         """For each call, the seconds for which its lane (the calls of its thread on its primitive) has had no
         answer."""
-        self._ended_lanes: set[object] = set()
+        self._timed_out_lanes: set[object] = set()
         """The lanes in which the last poll timed out a call. They still count as unanswered: the next call in
         such a lane sends a new request, but has already waited just as long."""
         driver.has_call_timeout = True
@@ -48,9 +48,9 @@ class CallTimeout:
         call.waiters = {call} if is_limited or may_hold_up else set()
         if is_limited:
             self._calls.add(call)
-            if not self._is_looking:
-                self._is_looking = True
-                Context().run(self._tasks.start_soon, self._look_on)
+            if not self._is_polling:
+                self._is_polling = True
+                Context().run(self._tasks.start_soon, self._poll_loop)
 
     def end(self, call: Call) -> None:
         """Stops tracking a call. Tasks that the call has started may continue."""
@@ -58,26 +58,30 @@ class CallTimeout:
         if call.waiters is not None:
             call.waiters.clear()
 
-    async def _look_on(self) -> None:
+    async def _poll_loop(self) -> None:
         while self._calls:
             await trio.sleep(self._overdue.pause_s)
-            for call in self._find_late():
+            for call in self._find_overdue_calls():
                 self._cancel(call)
-        self._is_looking = False
+        self._is_polling = False
 
-    def _find_late(self) -> set[Call]:
+    def _find_overdue_calls(self) -> set[Call]:
         waits = self._overdue.look()
-        silent = self._ended_lanes | _list_lanes(one.waiter for one in waits if one.is_unanswered)
-        in_line = {one.waiter for one in waits if one.is_in_line}
-        self._held_up = {
-            call: self._held_up.get(call, 0.0) + self._overdue.pause_s
-            for call in (self._calls - in_line if silent else ())
-            if silent & _list_lanes([call])
+        silent_lanes = self._timed_out_lanes | _list_lanes(
+            wait.waiter for wait in waits if wait.is_unanswered
+        )
+        queued_calls = {wait.waiter for wait in waits if wait.is_in_line}
+        self._stalled_seconds = {
+            call: self._stalled_seconds.get(call, 0.0) + self._overdue.pause_s
+            for call in (self._calls - queued_calls if silent_lanes else ())
+            if silent_lanes & _list_lanes([call])
         }
-        late = {call for call, seconds in self._held_up.items() if seconds >= self._overdue.seconds}
-        late |= {one.waiter for one in waits if one.is_overdue} & self._calls
-        self._ended_lanes = _list_lanes(late)
-        return late
+        overdue_calls = {
+            call for call, seconds in self._stalled_seconds.items() if seconds >= self._overdue.seconds
+        }
+        overdue_calls |= {wait.waiter for wait in waits if wait.is_overdue} & self._calls
+        self._timed_out_lanes = _list_lanes(overdue_calls)
+        return overdue_calls
 
 
 def _list_lanes(calls: Iterable[Call]) -> set[object]:

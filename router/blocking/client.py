@@ -7,7 +7,7 @@ from functools import partial
 
 from quorate.primitives.errors import ClusterMismatch
 from quorate.primitives.wire.durations import Duration
-from quorate.router.addresses import VARIABLE, parse_url
+from quorate.router.addresses import URL_ENV_VAR, parse_url
 from quorate.router.blocking.client_thread import Attach
 from quorate.router.blocking.guards import check_uwsgi
 from quorate.router.blocking.handles_generated import Client
@@ -65,10 +65,10 @@ def connect(
     Raises ValueError for an invalid URL or number, and for certificates or a token that cannot be
     used. Raises RuntimeError in a uWSGI server without threads.
     """
-    where = os.environ.get(VARIABLE) if url is None else url
+    cluster_url = os.environ.get(URL_ENV_VAR) if url is None else url
     attach = partial(
         connect_async,
-        where,
+        cluster_url,
         session_timeout=session_timeout,
         namespace=namespace,
         name=name,
@@ -79,18 +79,18 @@ def connect(
         quota_reserve=quota_reserve,
     )
     attach()  # Raises ValueError now, not at the first call.
-    space = parse_url(where or "").namespace if namespace is None else namespace
-    return client_of(attach, space, call_timeout)
+    default_namespace = parse_url(cluster_url or "").namespace if namespace is None else namespace
+    return make_client(attach, default_namespace, call_timeout)
 
 
-def client_of(attach: Attach, namespace: str = "", call_timeout: Duration | None = None) -> Client:
+def make_client(attach: Attach, namespace: str = "", call_timeout: Duration | None = None) -> Client:
     """Creates a blocking client. ``attach`` opens its async client, and is called once in each process that
     uses the client. Raises RuntimeError in a uWSGI server that would not let the client's thread run."""
     check_uwsgi()
     return Client(Sessions(attach, namespace, call_timeout=check_call_timeout(call_timeout)))
 
 
-def end_with(client: Client, error: Exception) -> None:
+def fail_client(client: Client, error: Exception) -> None:
     """Closes a client because of ``error``. Any thread may call this. Waiting calls and later calls raise the
     error, and so does leaving the client's ``with`` block."""
     client._sessions.thread.fail(error)
@@ -101,8 +101,8 @@ def is_refused(client: Client) -> bool:
     return bool(client.failures) and client._sessions.thread.client.driver.core.node_requests.is_refused
 
 
-def mismatch_of(client: Client) -> ClusterMismatch | None:
+def get_cluster_mismatch(client: Client) -> ClusterMismatch | None:
     """Returns the client's ``ClusterMismatch`` error if a different cluster now answers at its addresses, or
     else None. Does not connect."""
-    running = client._sessions.thread._client
-    return None if running is None else running.driver.core.node_requests.mismatch
+    async_client = client._sessions.thread._client
+    return None if async_client is None else async_client.driver.core.node_requests.mismatch

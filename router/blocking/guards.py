@@ -14,30 +14,32 @@ from typing import Any
 def check_threads() -> None:
     """Raises RuntimeError if threads are green, or if waits for sockets switch between green threads."""
     if not _are_threads_real():
-        raise _replaced("threads", _thread.start_new_thread)
+        raise _monkey_patch_error("threads", _thread.start_new_thread)
     # With `patch_all(thread=False)`, greenlets share one real thread, and a call would stop them all.
-    for what, thing in (("sockets", socket.socket), ("select", select.select)):
-        if _maker(thing) in ("gevent", "eventlet"):
-            raise _replaced(what, thing)
+    for name, implementation in (("sockets", socket.socket), ("select", select.select)):
+        if _get_package_name(implementation) in ("gevent", "eventlet"):
+            raise _monkey_patch_error(name, implementation)
 
 
 def _are_threads_real() -> bool:
     """Returns whether a new Python thread is a real operating-system thread, and not a green thread."""
-    seen: list[int] = []
-    probe = threading.Thread(target=lambda: seen.append(threading.get_native_id()), name="quorate probe")
+    native_ids: list[int] = []
+    probe = threading.Thread(
+        target=lambda: native_ids.append(threading.get_native_id()), name="quorate probe"
+    )
     probe.start()
     probe.join()
-    return threading.get_native_id() not in seen
+    return threading.get_native_id() not in native_ids
 
 
-def _maker(thing: object) -> str:
-    package = str(getattr(thing, "__module__", "_thread")).partition(".")[0]
+def _get_package_name(implementation: object) -> str:
+    package = str(getattr(implementation, "__module__", "_thread")).partition(".")[0]
     return "a library" if package == "_thread" else package
 
 
-def _replaced(what: str, thing: object) -> RuntimeError:
+def _monkey_patch_error(name: str, implementation: object) -> RuntimeError:
     return RuntimeError(
-        f"{_maker(thing)} has replaced Python's {what}, which the blocking client needs: use workers with"
+        f"{_get_package_name(implementation)} has replaced Python's {name}, which the blocking client needs: use workers with"
         " real threads and without monkey patching, such as those of gunicorn --worker-class gthread"
     )
 

@@ -20,7 +20,7 @@ from quorate.primitives.types.etcd.handle import EtcdHistory, EtcdLease, EtcdRes
 from quorate.primitives.types.etcd.wire import EtcdCheck, EtcdEntry
 from quorate.primitives.types.group.handle import M, Member, Message, R, Reply
 from quorate.primitives.types.kv.handle import KvHistory
-from quorate.primitives.types.kv.handle_lease import LeaseInfo, Numbered
+from quorate.primitives.types.kv.handle_lease import LeaseInfo, LeaseLike
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
 from quorate.primitives.types.log.handle import LogEntry, LogInfo
 from quorate.primitives.types.machine.handle import FailedCall
@@ -248,7 +248,7 @@ class Openers(TypedOpeners, Transacting):
     @property
     def namespace(self) -> str:
         """The namespace of names that are given without one."""
-        return self._find().namespace
+        return self._resolve().namespace
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
@@ -281,7 +281,7 @@ class Client(Openers, ClientBase):
         """Why no node is connected: the reason for each known address, for example
         ``{"127.0.0.1:7400": "connection refused"}``. Empty while a node is connected.
         """
-        return self._find().failures
+        return self._resolve().failures
 
     def together(self, key: str, *, namespace: str | None = None) -> Together:
         """Opens the primitives of ``key``, such as a customer or a shop. They share one slot, and move as a
@@ -416,17 +416,17 @@ class Handle(Remote):
     @property
     def name(self) -> str:
         """The primitive's name, in NFC."""
-        return self._find().name
+        return self._resolve().name
 
     @property
     def together(self) -> str | None:
         """The key under which the primitive is co-located with others, or None."""
-        return self._find().together
+        return self._resolve().together
 
     @property
     def namespace(self) -> str:
         """The namespace of the name; the default is the empty one."""
-        return self._find().namespace
+        return self._resolve().namespace
 
     def exists(self, *, timeout: Duration | None = None) -> bool:
         """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
@@ -746,7 +746,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         of one partition is read atomically. In Python, a single ``str`` is iterated by character; pass
         ``[key]``.
         """
-        return self._call(timeout, "get_many", self._copied(keys), read=read)
+        return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
     def put_many(
         self, items: Mapping[Any, V], *, ttl: Duration | None = None, session: bool = False,
@@ -1156,13 +1156,13 @@ class Set(KeyedHandle):
         In Python, a single ``str`` is iterated by character, here and in the other calls on several
         elements.
         """
-        return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
+        return self._call(timeout, "add_all", self._copy_iterable(elements), ttl=ttl)
 
     def discard_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes the elements and returns how many the set had, in commands like those of
         :meth:`add_all`.
         """
-        return self._call(timeout, "discard_all", self._copied(elements))
+        return self._call(timeout, "discard_all", self._copy_iterable(elements))
 
     def retain_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes every element that is not in ``elements``, and returns how many it removed. A command goes
@@ -1170,7 +1170,7 @@ class Set(KeyedHandle):
         stay. If the call fails, some elements may have been removed. In Python, a single ``str`` is
         iterated by character; pass ``[element]`` to keep one string.
         """
-        return self._call(timeout, "retain_all", self._copied(elements))
+        return self._call(timeout, "retain_all", self._copy_iterable(elements))
 
     def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of elements. The partitions are counted separately, not atomically."""
@@ -1251,7 +1251,7 @@ class Queue(Handle, Generic[V]):
         ``offered`` says how many elements were appended before. In Python, a single ``str`` is iterated
         by character, and a dict by key.
         """
-        return self._call(timeout, "offer_many", self._copied(values))
+        return self._call(timeout, "offer_many", self._copy_iterable(values))
 
     @overload
     def poll(self: Queue[Never], default: Any = None, *, timeout: Duration | None = None) -> Any: ...
@@ -1480,7 +1480,7 @@ class List(Handle, Generic[V]):
         the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated
         by character; pass ``[value]``.
         """
-        return self._call(timeout, "extend", self._copied(values))
+        return self._call(timeout, "extend", self._copy_iterable(values))
 
     def get(self, index: int, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""
@@ -1630,7 +1630,7 @@ class WorkQueue(Handle, Generic[V]):
         them or none.
         """
         return self._call(
-            timeout, "submit_many", self._copied(values), priority=priority, delay=delay, ttl=ttl
+            timeout, "submit_many", self._copy_iterable(values), priority=priority, delay=delay, ttl=ttl
         )
 
     def work(
@@ -1690,7 +1690,7 @@ class WorkQueue(Handle, Generic[V]):
         each task whether it was completed; see :meth:`Task.complete`. Raises ValueError for a task of
         another queue or client.
         """
-        return self._call(timeout, "complete_many", self._inners(tasks))
+        return self._call(timeout, "complete_many", self._unwrap_all(tasks))
 
     def configure(self, *, attempts: int | None, timeout: Duration | None = None) -> None:
         """Changes how often a task may fail, for all clients. 0 or None means no limit. The limit applies to
@@ -1794,7 +1794,7 @@ class Permit(Fence):
     @property
     def count(self) -> int:
         """The number of permits."""
-        return self._find().count
+        return self._resolve().count
 
 
 class Semaphore(Handle, Acquirer[Permit]):
@@ -1983,7 +1983,7 @@ class CounterMap(KeyedHandle):
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
         partition is read atomically.
         """
-        return self._call(timeout, "get_many", self._copied(keys), read=read)
+        return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
     def set(self, key: Key, n: int, *, timeout: Duration | None = None) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
@@ -2020,7 +2020,7 @@ class CounterMap(KeyedHandle):
         A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
         :meth:`add`. If the call fails, some commands may have taken effect.
         """
-        return self._call(timeout, "add_many", self._copied(counts))
+        return self._call(timeout, "add_many", self._copy_iterable(counts))
 
     def discard(self, key: Key, n: int = 1, *, timeout: Duration | None = None) -> int:
         """Subtracts up to ``n`` from the number of ``key``, but does not take it below 0. ``n`` must be at
@@ -2164,7 +2164,7 @@ class Multimap(Handle, Generic[V]):
         command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
         commands may have taken effect.
         """
-        return self._call(timeout, "put_many", self._copied(items))
+        return self._call(timeout, "put_many", self._copy_iterable(items))
 
     def remove(self, key: Key, value: V, *, timeout: Duration | None = None) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
@@ -2180,7 +2180,7 @@ class Multimap(Handle, Generic[V]):
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
         :meth:`put_many`; if the call fails, some may be missing.
         """
-        return self._call(timeout, "replace_values", key, self._copied(values))
+        return self._call(timeout, "replace_values", key, self._copy_iterable(values))
 
     def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns the number of all values. The partitions are counted separately, not atomically."""
@@ -2895,7 +2895,7 @@ class Log(Handle, Generic[V]):
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, either all of them, consecutively, or none.
         """
-        return self._call(timeout, "append_many", self._copied(values))
+        return self._call(timeout, "append_many", self._copy_iterable(values))
 
     def get(
         self, index: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
@@ -3322,7 +3322,7 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "contains", key, revision=revision, read=read)
 
     def put(
-        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: Duration | None = None
+        self, key: Key, value: V, *, lease: LeaseLike | int | None = None, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
@@ -3331,13 +3331,13 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "put", key, value, lease=lease)
 
     def put_if_absent(
-        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: Duration | None = None
+        self, key: Key, value: V, *, lease: LeaseLike | int | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None,
+        self, key: Key, value: V, *, revision: int, lease: LeaseLike | int | None = None,
         timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
@@ -3364,7 +3364,8 @@ class Kv(Handle, Generic[V]):
             kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
         return self._call(
-            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+            timeout, "transact", self._copy_iterable(checks), self._copy_iterable(then),
+            self._copy_iterable(otherwise)
         )
 
     def range(
@@ -3600,7 +3601,8 @@ class Etcd(Handle):
         etcd's own text, and TooLarge for a request of more than 1.5 MiB.
         """
         return self._call(
-            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+            timeout, "transact", self._copy_iterable(checks), self._copy_iterable(then),
+            self._copy_iterable(otherwise)
         )
 
     def range(
@@ -3720,7 +3722,7 @@ class Session(Remote):
     @property
     def id(self) -> str:
         """The session's id: 32 hexadecimal digits, random for each client."""
-        return self._find().id
+        return self._resolve().id
 
     @property
     def state(self) -> str:
@@ -3732,7 +3734,7 @@ class Session(Remote):
 
         A lock or another thing that is held has its own ``state``, which depends on its lease alone.
         """
-        return self._find().state
+        return self._resolve().state
 
     def states(self, *, timeout: Duration | None = None) -> Items[str]:
         """Yields the current state, and then every change until the client is closed."""
@@ -3756,7 +3758,7 @@ class Together(Openers):
     @property
     def key(self) -> str:
         """The key that the primitives share, in NFC."""
-        return self._find().key
+        return self._resolve().key
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
@@ -3777,7 +3779,7 @@ class HeldLocks(Held):
     @property
     def tokens(self) -> Mapping[str, int]:
         """The fencing token of each lock, by its name."""
-        return self._find().tokens
+        return self._resolve().tokens
 
 
 class Locks(Acquirer[HeldLocks]):
@@ -3839,14 +3841,14 @@ class Term(Fence):
     @property
     def id(self) -> int:
         """The id of the candidacy; see :class:`Candidate`."""
-        return self._find().id
+        return self._resolve().id
 
     @property
     def term(self) -> int:
         """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
         requests, and have their receivers reject lower tokens.
         """
-        return self._find().term
+        return self._resolve().term
 
     def resign(self, *, timeout: Duration | None = None) -> bool:
         """Ends the leadership; the same as :meth:`release`."""
@@ -3882,31 +3884,31 @@ class Task(Held, Generic[V]):
     @property
     def id(self) -> int:
         """The task's number, which :meth:`WorkQueue.submit` returned."""
-        return self._find().id
+        return self._resolve().id
 
     @property
     def attempt(self) -> int:
         """The number of this attempt, starting at 1."""
-        return self._find().attempt
+        return self._resolve().attempt
 
     @property
     def priority(self) -> int:
         """The priority that the task was submitted with."""
-        return self._find().priority
+        return self._resolve().priority
 
     @property
     def value(self) -> V:
         """The value that was submitted; a ``quorate.Unreadable`` if another client sent bytes that are not a
                 valid value.
         """
-        return self._find().value
+        return self._resolve().value
 
     @property
     def state(self) -> str:
         """The lease state of this task, as for any grant. It is also ``lost`` if the worker, on finishing or
         extending the task, found that it had been removed or had timed out.
         """
-        return self._find().state
+        return self._resolve().state
 
     def complete(self, *, timeout: Duration | None = None) -> bool:
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
@@ -3982,7 +3984,7 @@ class Membership(Held, Generic[V, M, R]):
     @property
     def id(self) -> Key:
         """The member's id."""
-        return self._find().id
+        return self._resolve().id
 
     def leave(self, *, timeout: Duration | None = None) -> bool:
         """Leaves the group at once, without a grace period; the same as :meth:`release`. Messages that wait
@@ -4028,12 +4030,12 @@ class Registration(Remote, Generic[V, M, R]):
     @property
     def id(self) -> Key:
         """The member's id."""
-        return self._find().id
+        return self._resolve().id
 
     @property
     def is_member(self) -> bool:
         """Whether this client is a member at this moment. Use it in a readiness check."""
-        return self._find().is_member
+        return self._resolve().is_member
 
     def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
         """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
@@ -4087,7 +4089,7 @@ class KvLease(Held):
     @property
     def number(self) -> int:
         """The lease's number. Other programs find the lease with :meth:`Kv.lease`."""
-        return self._find().number
+        return self._resolve().number
 
     def renew(self, *, timeout: Duration | None = None) -> bool:
         """Starts the time to live again. Returns False if the lease has ended. A lease without a time to live

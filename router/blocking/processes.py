@@ -18,7 +18,7 @@ from weakref import WeakSet
 import anyio
 
 from quorate.primitives.runtime.exiting import after_exit_handlers
-from quorate.primitives.wire.codec import encode_given
+from quorate.primitives.wire.codec import encode_user_value
 from quorate.router.blocking.waits import get_own_thread
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.clocks import steady_seconds
@@ -26,8 +26,8 @@ from quorate.router.clocks import steady_seconds
 EXIT_SECONDS: Final = 3.0
 """How long the exit of the interpreter waits for sessions to end. Ending a session takes one more second at
 most."""
-_CLOSER: Final = "quorate closer"
-_LAST: Final = -100
+_CLOSER_THREAD_NAME: Final = "quorate closer"
+_FINALIZER_PRIORITY: Final = -100
 """A ``multiprocessing`` finalizer priority that is low enough to run after the program's own finalizers."""
 
 
@@ -54,14 +54,14 @@ class Renewable(Protocol):
 running_threads: Final[set[Running]] = set()
 """The client threads that run in this process. Each adds and removes itself."""
 _clients: Final[WeakSet[Renewable]] = WeakSet()
-_process: Final = [os.getpid()]
+_owner_pid: Final = [os.getpid()]
 """The id of the process that the clients belong to, in a list so that it can be replaced after a fork."""
-_noticing: Final = threading.Lock()
+_fork_check_lock: Final = threading.Lock()
 
 
 def _stop_all() -> None:
     """Ends all sessions when the process exits, and only daemon threads are left."""
-    notice_fork()
+    check_for_fork()
     threads = list(running_threads)
     for thread in threads:
         thread.stop_at_exit()
@@ -74,31 +74,35 @@ def _stop_all() -> None:
 def _stop_in_worker(**_: object) -> None:
     """Ends all sessions when a worker process exits. If non-daemon threads are still running, the sessions
     end only after those threads, so that their calls keep working."""
-    if _program_threads():
-        threading.Thread(target=_stop_after_threads, name=_CLOSER, daemon=False).start()
+    if _list_program_threads():
+        threading.Thread(target=_stop_after_threads, name=_CLOSER_THREAD_NAME, daemon=False).start()
     else:
         _stop_all()
 
 
 def _stop_after_threads() -> None:
-    while threads := _program_threads():
+    while threads := _list_program_threads():
         with suppress(RuntimeError):  # join() fails for a thread that has not quite started.
             threads[0].join()
     _stop_all()
 
 
-def _program_threads() -> list[threading.Thread]:
+def _list_program_threads() -> list[threading.Thread]:
     """Returns the other non-daemon threads, which keep the process alive."""
-    own = (get_own_thread(), threading.main_thread())
-    return [one for one in threading.enumerate() if not (one.daemon or one in own or one.name == _CLOSER)]
+    excluded = (get_own_thread(), threading.main_thread())
+    return [
+        thread
+        for thread in threading.enumerate()
+        if not (thread.daemon or thread in excluded or thread.name == _CLOSER_THREAD_NAME)
+    ]
 
 
-def end_with_worker_process() -> None:
+def register_worker_exit_hooks() -> None:
     """Registers hooks that end the sessions when a ``multiprocessing`` or Celery worker process exits. Such
     processes do not run ``atexit`` handlers."""
     util: Any = sys.modules.get("multiprocessing.util")
     if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
-        util.Finalize(None, _stop_in_worker, exitpriority=_LAST)
+        util.Finalize(None, _stop_in_worker, exitpriority=_FINALIZER_PRIORITY)
     signals: Any = sys.modules.get("celery.signals")
     if signals is not None:
         signals.worker_process_shutdown.connect(_stop_in_worker, weak=False)
@@ -115,11 +119,11 @@ def renew_after_forks(client: Renewable) -> None:
     _clients.add(client)
 
 
-def notice_fork() -> None:
+def check_for_fork() -> None:
     """Renews all clients if this process was forked without running Python's fork hooks, as uWSGI does."""
-    if _process[0] != os.getpid():
-        with _noticing:
-            if _process[0] != os.getpid():
+    if _owner_pid[0] != os.getpid():
+        with _fork_check_lock:
+            if _owner_pid[0] != os.getpid():
                 leave_to_parent()
                 _after_fork()
 
@@ -130,19 +134,19 @@ def _after_fork() -> None:
     running_threads.clear()
     for client in list(_clients):
         client.renew()
-    _process[0] = os.getpid()
+    _owner_pid[0] = os.getpid()
 
 
-def _load_for_threads() -> None:
+def _preload_modules() -> None:
     """Imports the modules that the client's thread would otherwise import lazily. A process that is forked in
     the middle of an import has a half-initialized module, and an import lock that no thread releases."""
     anyio.get_available_backends()
     import_module("encodings.idna")
     import_module("quorate.primitives.transactions.transaction")
-    encode_given(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
+    encode_user_value(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
 
 
-_load_for_threads()
+_preload_modules()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
 after_exit_handlers(_stop_all)

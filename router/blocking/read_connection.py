@@ -57,7 +57,7 @@ class ReadConnection:
         self._tls: TlsSession | None = None
         self.is_ready = False
         """Whether the connection is open, and no request on it was left unanswered."""
-        self.answers = 0
+        self.answer_count = 0
 
     async def open(
         self, address: str, identity: tuple[str, Credentials | None, TokenSource | None], cluster_id: bytes
@@ -79,46 +79,46 @@ class ReadConnection:
                     await trio.lowlevel.wait_readable(self._socket)
                     self._send(tls.advance(self._receive()))
                 self._tls = tls
-            self._send(self._protocol.sending(encode_hello(name, _CAPABILITIES, token)))
+            self._send(self._protocol.prepare_send(encode_hello(name, _CAPABILITIES, token)))
             payload = None
             while payload is None:
                 await trio.lowlevel.wait_readable(self._socket)
-                payload = self._reply(FrameKind.WELCOME)
+                payload = self._receive_frame(FrameKind.WELCOME)
             welcome = decode_welcome(payload)
             features = accept_welcome(welcome, _CAPABILITIES).features
             self.is_ready = welcome.cluster_id == cluster_id and SPARE in features
         return self.is_ready
 
-    def ask(self, frame: bytes, until: float) -> bytes:
+    def ask(self, frame: bytes, deadline: float) -> bytes:
         """Sends a frame of requests, and returns the payload of the answers. Raises :class:`UseSession` if
-        the connection fails, or if no answer has arrived by the time ``until``."""
-        self._send(self._protocol.sending(frame))
+        the connection fails, or if no answer has arrived by the time ``deadline``."""
+        self._send(self._protocol.prepare_send(frame))
         payload = None
         while payload is None:
-            self._wait(until)
-            payload = self._reply(FrameKind.ANSWERS)
-        self.answers += 1
+            self._wait_readable(deadline)
+            payload = self._receive_frame(FrameKind.ANSWERS)
+        self.answer_count += 1
         return payload
 
-    def _wait(self, until: float) -> None:
-        left = until - steady_seconds()
-        if left <= 0 or not self._poll.poll(left * 1000):
+    def _wait_readable(self, deadline: float) -> None:
+        remaining_seconds = deadline - steady_seconds()
+        if remaining_seconds <= 0 or not self._poll.poll(remaining_seconds * 1000):
             raise UseSession
 
-    def _reply(self, wanted: int) -> bytes | None:
-        """Reads from the socket once. Returns the payload of a frame of the kind ``wanted`` if the data
+    def _receive_frame(self, wanted_kind: int) -> bytes | None:
+        """Reads from the socket once. Returns the payload of a frame of the kind ``wanted_kind`` if the data
         completes such a frame, or else None."""
-        found = None
+        wanted_payload = None
         try:
             for kind, payload in self._protocol.receive(self._receive()):
-                if kind == wanted:
-                    found = payload
+                if kind == wanted_kind:
+                    wanted_payload = payload
                 # Ignore these: the session gets them too.
                 elif kind not in (FrameKind.LEADERS, FrameKind.MAP):
                     raise UseSession
         except ProtocolError as error:
             raise UseSession from error
-        return found
+        return wanted_payload
 
     def _send(self, data: bytes) -> None:
         try:
@@ -127,7 +127,7 @@ class ReadConnection:
             if self._socket.send(data, _NO_SIGNAL) < len(data):
                 raise UseSession
         except OSError as error:
-            self._check(error)
+            self._fall_back_if_broken(error)
             raise
 
     def _receive(self) -> bytes:
@@ -136,10 +136,10 @@ class ReadConnection:
                 raise UseSession
             return data if self._tls is None else self._tls.decrypt(data)
         except OSError as error:
-            self._check(error)
+            self._fall_back_if_broken(error)
             raise
 
-    def _check(self, error: OSError) -> None:
+    def _fall_back_if_broken(self, error: OSError) -> None:
         """Raises :class:`UseSession` if ``error`` comes from the connection, and not from a signal
         handler."""
         is_broken = any(events & ~select.POLLIN for _, events in self._poll.poll(0))

@@ -39,38 +39,38 @@ def will_fork_unsafely() -> bool:
     return uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())
 
 
-class Rest:
+class ThreadParker:
     """Blocks the client's thread while it has nothing to do."""
 
-    def __init__(self, soon: Callable[..., object], is_idle: Callable[[], bool]) -> None:
-        """``soon`` schedules functions on the client's thread, which calls them in order."""
-        self._soon: Final = soon
+    def __init__(self, run_soon: Callable[..., object], is_idle: Callable[[], bool]) -> None:
+        """``run_soon`` schedules functions on the client's thread, which calls them in order."""
+        self._run_soon: Final = run_soon
         self._is_idle: Final = is_idle
-        self._wakes: Final[list[Lock]] = []
+        self._wake_locks: Final[list[Lock]] = []
 
     def begin(self) -> None:
         """Asks the client's thread to pause. Returns once the thread is paused, or has found that it is not
         idle."""
         self.end()
-        begun, woken = Lock(), Lock()
-        begun.acquire()
-        woken.acquire()
-        self._wakes.append(woken)
+        parked_lock, wake_lock = Lock(), Lock()
+        parked_lock.acquire()
+        wake_lock.acquire()
+        self._wake_locks.append(wake_lock)
         with suppress(trio.RunFinishedError):
-            self._soon(self._rest, begun, woken)
-            begun.acquire(timeout=_WAIT_SECONDS)
+            self._run_soon(self._park_if_idle, parked_lock, wake_lock)
+            parked_lock.acquire(timeout=_WAIT_SECONDS)
 
     def end(self) -> None:
         """Wakes the paused thread. Call this after giving the thread work."""
         with suppress(IndexError):  # Other threads may empty the list, too.
             while True:
-                self._wakes.pop().release()
+                self._wake_locks.pop().release()
 
-    def _rest(self, begun: Lock, woken: Lock) -> None:
+    def _park_if_idle(self, parked_lock: Lock, wake_lock: Lock) -> None:
         if self._is_idle():
             # Do both steps in one call of C code, so that the caller gets the GIL only after this thread has
             # stopped competing for it.
-            list(map(methodcaller("__call__"), (begun.release, woken.acquire)))
+            list(map(methodcaller("__call__"), (parked_lock.release, wake_lock.acquire)))
         else:
             warn_of_forks()
-            begun.release()
+            parked_lock.release()

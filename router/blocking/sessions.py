@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from quorate.router.blocking.client_thread import Attach, ClientThread
-from quorate.router.blocking.processes import notice_fork, renew_after_forks
+from quorate.router.blocking.processes import check_for_fork, renew_after_forks
 
 
 class Sessions:
@@ -24,7 +24,7 @@ class Sessions:
     def thread(self) -> ClientThread:
         """The client's thread in this process. It is replaced after a fork, or after it has failed to
         start."""
-        notice_fork()
+        check_for_fork()
         thread = self._thread
         while (successors := thread.successors) is not None:
             if not successors:

@@ -18,8 +18,8 @@ from quorate.primitives.transactions.atomically import StepResult
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.calls import Call, check_timeout
-from quorate.router.blocking.order import Turn, turn_across_groups, turn_of
-from quorate.router.blocking.remote import Remote, run_here
+from quorate.router.blocking.order import Turn, make_transaction_turn, make_turn
+from quorate.router.blocking.remote import Remote, run_in_calling_thread
 from quorate.router.clocks import steady_seconds
 
 P = ParamSpec("P")
@@ -57,7 +57,9 @@ class Transacting(Remote):
         async def run(inner: atomically.Transaction) -> A:
             return function(Transaction(self, inner), *args)
 
-        return run_here(atomically.run_atomically(_Calls(self, timeout), wraps(function)(run), (), runs))
+        return run_in_calling_thread(
+            atomically.run_atomically(_Calls(self, timeout), wraps(function)(run), (), runs)
+        )
 
     @overload
     def transact(
@@ -134,37 +136,46 @@ class Transacting(Remote):
         ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. With
         ``across_groups``, the primitives need not be co-located. In all other respects, this method works
         like that of the async client."""
-        inner = [self._inner_step(to_step(one)) for one in steps]
+        inner_steps = [self._to_async_step(to_step(one)) for one in steps]
         if across_groups:
-            turn = turn_across_groups(one.method for one in inner)
+            turn = make_transaction_turn(one.method for one in inner_steps)
         else:
-            turn = turn_of(inner[0].method, ALONE) if inner else None
+            turn = make_turn(inner_steps[0].method, ALONE) if inner_steps else None
         options = {"across_groups": across_groups}
-        call = Call(self._find().transact, inner, options, made=self._results, timeout=timeout, turn=turn)
+        call = Call(
+            self._resolve().transact,
+            inner_steps,
+            options,
+            made=self._wrap_results,
+            timeout=timeout,
+            turn=turn,
+        )
         results: tuple[Any, ...] = self._run(call)
         return results
 
-    def _inner_step(self, step: Step[Any]) -> Step[Any]:
+    def _to_async_step(self, step: Step[Any]) -> Step[Any]:
         if not isinstance(step.owner, Remote):
             raise TypeError(f"a step has a method of this blocking client's handles or grants, not {step!r}")
         if "timeout" in step.options:
             raise TypeError(f"{step!r} has no timeout of its own: give it to transact()")
-        owner = step.owner._find()
-        arguments = tuple([self._inner_argument(one) for one in step.arguments])
-        options = {name: self._inner_argument(one) for name, one in step.options.items()}
+        owner = step.owner._resolve()
+        arguments = tuple([self._to_async_argument(one) for one in step.arguments])
+        options = {name: self._to_async_argument(one) for name, one in step.options.items()}
         return Step(owner, getattr(owner, step.method.__name__), arguments, options)
 
-    def _inner_argument(self, given: Any) -> Any:
+    def _to_async_argument(self, argument: Any) -> Any:
         """Prepares a step's argument for the client's thread. A lazy iterator is consumed here, so that its
         code does not run on that thread. Blocking objects in a collection, such as a queue's tasks, are
         replaced by their async objects."""
-        has_tasks = isinstance(given, list | tuple | set) and any(isinstance(one, Remote) for one in given)
-        if isinstance(given, Iterator):
-            return self._inners(self._copied(given))
-        return self._inners(given) if has_tasks else given
+        has_tasks = isinstance(argument, list | tuple | set) and any(
+            isinstance(one, Remote) for one in argument
+        )
+        if isinstance(argument, Iterator):
+            return self._unwrap_all(self._copy_iterable(argument))
+        return self._unwrap_all(argument) if has_tasks else argument
 
-    def _results(self, results: tuple[Any, ...]) -> tuple[Any, ...]:
-        return tuple([self._adopt(result) if _is_held(result) else result for result in results])
+    def _wrap_results(self, results: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple([self._wrap(result) if _is_held(result) else result for result in results])
 
 
 def _is_held(result: Any) -> bool:
@@ -176,21 +187,21 @@ class _Calls(atomically.Calls):
     """Passes the calls of one ``atomically`` to the client's thread, and waits for them."""
 
     def __init__(self, client: Transacting, timeout: Duration | None) -> None:
-        inner = client._find()
-        super().__init__(inner._sender(), inner.transact)
+        inner = client._resolve()
+        super().__init__(inner._get_port(), inner.transact)
         self._thread: Final = client._thread
         self._timeout: Final = check_timeout(timeout)
-        self._began: Final = steady_seconds()
+        self._start_time: Final = steady_seconds()
 
     async def _wait(self, turn: Turn | None, method: Callable[..., Awaitable[A]], *arguments: Any) -> A:
-        spent = steady_seconds() - self._began if self._timeout else 0.0
-        if self._timeout and spent >= self._timeout:
-            raise self._too_late()
+        elapsed_seconds = steady_seconds() - self._start_time if self._timeout else 0.0
+        if self._timeout and elapsed_seconds >= self._timeout:
+            raise self._timeout_error()
         call = Call(method, arguments, what=Transacting.atomically, timeout=self._timeout, turn=turn)
-        result: A = self._thread.wait(call, spent)
+        result: A = self._thread.wait(call, elapsed_seconds)
         return result
 
-    def _too_late(self) -> TimeoutError:
+    def _timeout_error(self) -> TimeoutError:
         return TimeoutError(f"atomically() has not committed within {self._timeout} s; it took no effect")
 
     def read(self, reading: Callable[..., Awaitable[A]], handle: Any, *arguments: Any) -> Awaitable[A]:
@@ -200,11 +211,11 @@ class _Calls(atomically.Calls):
         return self._wait(None, super().snapshot, reads, whole)
 
     def transact(self, steps: list[Step[Any]]) -> Awaitable[Any]:
-        return self._wait(turn_across_groups(one.method for one in steps), super().transact, steps)
+        return self._wait(make_transaction_turn(one.method for one in steps), super().transact, steps)
 
     def pause(self, longest_s: float) -> Awaitable[None]:
         if self._timeout == 0:
-            raise self._too_late()
+            raise self._timeout_error()
         return self._wait(None, super().pause, longest_s)
 
 
@@ -249,12 +260,12 @@ class Transaction:
     def get(self, handle: CounterOf) -> int: ...
     def get(self, handle: Any, key: Key = atomically.NO_KEY, default: Any = None) -> Any:
         """Returns the entry's value, or ``default``. The commit requires that the entry is unchanged."""
-        return run_here(self._inner.get(_async(handle), key, default))
+        return run_in_calling_thread(self._inner.get(_to_async_handle(handle), key, default))
 
     def get_many(self, handle: MapOf[V], keys: Iterable[Key]) -> dict[Key, V]:
         """Like :meth:`get` for several keys, which it reads concurrently. Returns the values by key, for the
         keys that have entries."""
-        return run_here(self._inner.get_many(_async(handle), keys))
+        return run_in_calling_thread(self._inner.get_many(_to_async_handle(handle), keys))
 
     def range(
         self,
@@ -266,7 +277,7 @@ class Transaction:
     ) -> list[tuple[Key, V]]:
         """Returns the keys and values of a range. The commit requires that no entry in the range was changed,
         added or removed."""
-        return run_here(self._inner.range(_async(handle), start, end, prefix=prefix))
+        return run_in_calling_thread(self._inner.range(_to_async_handle(handle), start, end, prefix=prefix))
 
     @overload
     def put(
@@ -285,7 +296,7 @@ class Transaction:
     def put(self, handle: Any, /, *key_and_value: Any, **options: Any) -> None:
         """Sets the entry when the transaction commits. The value is captured now, so later changes to it have
         no effect."""
-        self._inner.put(_async(handle), *key_and_value, **options)
+        self._inner.put(_to_async_handle(handle), *key_and_value, **options)
 
     @overload
     def remove(self, handle: MapOf[Any], key: Key) -> None: ...
@@ -293,7 +304,7 @@ class Transaction:
     def remove(self, handle: ValueOf[Any]) -> None: ...
     def remove(self, handle: Any, key: Key = atomically.NO_KEY) -> None:
         """Removes the entry at the commit, if there is one."""
-        self._inner.remove(_async(handle), key)
+        self._inner.remove(_to_async_handle(handle), key)
 
     @overload
     def step(self, method: Step[A], /) -> StepResult[A]: ...
@@ -301,10 +312,10 @@ class Transaction:
     def step(self, method: Callable[P, A], /, *args: P.args, **kwargs: P.kwargs) -> StepResult[A]: ...
     def step(self, method: Any, /, *args: Any, **kwargs: Any) -> StepResult[Any]:
         """Adds any other step to the commit, such as ``grant.check``, ``task.complete`` or ``submit``."""
-        return self._inner.step(self._client._inner_step(atomically.step_of(method, args, kwargs)))
+        return self._inner.step(self._client._to_async_step(atomically.step_of(method, args, kwargs)))
 
 
-def _async(handle: Any) -> Any:
+def _to_async_handle(handle: Any) -> Any:
     """Returns the async handle that a blocking handle wraps. Other values are returned unchanged, for the
     async transaction to reject."""
-    return handle._find() if isinstance(handle, Remote) else handle
+    return handle._resolve() if isinstance(handle, Remote) else handle

@@ -28,12 +28,12 @@ class CallSpan:
         self._tracer: Final = tracer
         self._span: Final = span
         self._began_ns: Final = time.time_ns()
-        found = span.get_span_context()
+        span_context = span.get_span_context()
         self._context: Final = b"".join(
             (
-                found.trace_id.to_bytes(16, "big"),
-                found.span_id.to_bytes(8, "big"),
-                bytes((found.trace_flags,)),
+                span_context.trace_id.to_bytes(16, "big"),
+                span_context.span_id.to_bytes(8, "big"),
+                bytes((span_context.trace_flags,)),
             )
         )
         self._sent_ns = 0
@@ -51,13 +51,13 @@ class CallSpan:
         """Ends the span, because the call has an outcome or was cancelled."""
         span = self._span
         if self._sends:
-            way = self._tracer.start_span(
+            send_span = self._tracer.start_span(
                 "send",
                 context=trace.set_span_in_context(span),
                 start_time=self._began_ns,
                 attributes={"server.address": self._address, "quorate.sends": self._sends},
             )
-            way.end(self._sent_ns)
+            send_span.end(self._sent_ns)
         if isinstance(error, Exception):
             span.set_attribute("error.type", type(error).__name__)
             span.set_status(StatusCode.ERROR, str(error))
@@ -70,28 +70,32 @@ class CallSpan:
 class CallTracer:
     """Decides which calls are traced, and makes their spans."""
 
-    __slots__ = ("_share", "_tracer")
+    __slots__ = ("_sample_rate", "_tracer")
 
-    def __init__(self, share: Any) -> None:
-        """``share`` is the fraction of calls that start a trace of their own. Calls within a span of the
-        program belong to that span's trace, if the trace is sampled. Raises ValueError."""
-        if isinstance(share, bool) or not isinstance(share, (int, float)) or not 0 <= share <= 1:
-            raise ValueError(f"tracing is the share of calls to trace, from 0 to 1, not {share!r}")
-        self._share: Final = float(share)
+    def __init__(self, sample_rate: Any) -> None:
+        """``sample_rate`` is the fraction of calls that start a trace of their own. Calls within a span of
+        the program belong to that span's trace, if the trace is sampled. Raises ValueError."""
+        if (
+            isinstance(sample_rate, bool)
+            or not isinstance(sample_rate, (int, float))
+            or not 0 <= sample_rate <= 1
+        ):
+            raise ValueError(f"tracing is the share of calls to trace, from 0 to 1, not {sample_rate!r}")
+        self._sample_rate: Final = float(sample_rate)
         self._tracer: Final = tracer()
 
-    def follow(self, call: Call, outcome: Awaitable[A]) -> Awaitable[A]:
+    def trace_call(self, call: Call, outcome: Awaitable[A]) -> Awaitable[A]:
         """Starts a span for a call that was just started, and returns an awaitable that ends the span.
         Returns ``outcome`` unchanged if the call is not traced."""
         current = trace.get_current_span().get_span_context()
         if current.is_valid:
             is_traced = bool(current.trace_flags & TraceFlags.SAMPLED)
         else:
-            is_traced = self._share > 0 and random.random() < self._share
+            is_traced = self._sample_rate > 0 and random.random() < self._sample_rate
         if not is_traced or call.ref is None:
             return outcome
-        found = command if call.kind == CallKind.COMMAND else query
-        type_, operation = NAMES[call.type], found(call.type, call.op).name.lower()
+        find_operation = command if call.kind == CallKind.COMMAND else query
+        type_, operation = NAMES[call.type], find_operation(call.type, call.op).name.lower()
         span = self._tracer.start_span(
             f"{type_} {operation}",
             kind=SpanKind.CLIENT,
@@ -106,9 +110,9 @@ class CallTracer:
         if not span.is_recording():
             return outcome
         call.trace = CallSpan(self._tracer, span)
-        return self._ended(call.trace, outcome)
+        return self._await_and_end_span(call.trace, outcome)
 
-    async def _ended(self, span: CallSpan, outcome: Awaitable[A]) -> A:
+    async def _await_and_end_span(self, span: CallSpan, outcome: Awaitable[A]) -> A:
         try:
             answer = await outcome
         except BaseException as error:

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import Code, QuorateError, Unavailable
 from quorate.primitives.handles.callers import current_callers
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.host.partitions.catalog import Listed, decode_listed
-from quorate.primitives.registry import names
+from quorate.primitives.host.partitions.catalog import ListingEntry, decode_listing_page
+from quorate.primitives.registry import names_by_number
 from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import SessionOp
@@ -47,11 +47,11 @@ class Listing(NamedTuple):
 class _Pages:
     """The fetched names of one group, and where its next page starts."""
 
-    __slots__ = ("after", "found", "group")
+    __slots__ = ("after", "entries", "group")
 
     def __init__(self, group: GroupId, after: str) -> None:
         self.group: Final = group
-        self.found: list[Listed] = []
+        self.entries: list[ListingEntry] = []
         """The fetched entries in reverse order, so that ``pop()`` returns the next one."""
         self.after = after
 
@@ -68,18 +68,18 @@ class Catalog:
     async def delete(self, ref: Reference) -> bool:
         driver = self._driver
         call = driver.core.catalog.delete(driver.begin(), ref)
-        places, caller = driver.holds.of((ref.namespace, ref.name)), current_callers()[-1]
-        own = [holder for place in places for holder in place.holders if holder.caller() is caller]
+        places, caller = driver.holds.list_by_name((ref.namespace, ref.name)), current_callers()[-1]
+        own_holders = [holder for place in places for holder in place.holders if holder.caller() is caller]
         for place in places:
-            place.is_doomed = True
-        for holder in own:
+            place.is_delete_requested = True
+        for holder in own_holders:
             holder.is_deleting = True
         try:
             answer = await driver.outcome(call)
             for place in places:
-                driver.holds.deleted(place)
+                driver.holds.on_deleted(place)
         finally:
-            for holder in own:
+            for holder in own_holders:
                 holder.is_deleting = False
         driver.core.catalog.forget(ref)
         # The deletion has succeeded; the client keeps releasing its holds anyway.
@@ -90,80 +90,97 @@ class Catalog:
         return answer is not None and answer.code == Code.OK
 
     async def exists(self, namespace: str, name: str) -> bool:
-        space, called = check_namespace(namespace), check_full_name(name)
+        checked_namespace, checked_name = check_namespace(namespace), check_full_name(name)
         driver = self._driver
-        answer = await driver.outcome(driver.core.catalog.lookup(driver.begin(), space, called))
+        answer = await driver.outcome(
+            driver.core.catalog.lookup(driver.begin(), checked_namespace, checked_name)
+        )
         return answer is not None and answer.code == Code.OK
 
-    async def names(self, namespace: str, prefix: str, type: str | None) -> AsyncIterator[Listing]:
+    async def list_primitives(self, namespace: str, prefix: str, type: str | None) -> AsyncIterator[Listing]:
         """Yields the primitives with a prefix and of a type, ordered by name."""
-        kinds = names()
-        numbers = {name: number for number, name in kinds.items()}
-        if type is not None and type not in numbers:
+        type_names = names_by_number()
+        type_ids = {name: number for number, name in type_names.items()}
+        if type is not None and type not in type_ids:
             raise ValueError(f"there is no primitive of type {type!r}")
-        space, wanted = check_namespace(namespace), unicodedata.normalize("NFC", prefix)
-        async with aclosing(self.listed(space, wanted, 0 if type is None else numbers[type])) as listed:
-            async for one in listed:
-                yield Listing(one.name, kinds.get(one.type, f"type {one.type}"), one.revision, one.partitions)
+        checked_namespace, normalized_prefix = (
+            check_namespace(namespace),
+            unicodedata.normalize("NFC", prefix),
+        )
+        async with aclosing(
+            self.list_entries(checked_namespace, normalized_prefix, 0 if type is None else type_ids[type])
+        ) as entries:
+            async for entry in entries:
+                yield Listing(
+                    entry.name,
+                    type_names.get(entry.type, f"type {entry.type}"),
+                    entry.revision,
+                    entry.partitions,
+                )
 
-    async def listed(
-        self, space: str, wanted: str, number: int, skipped: Container[int] = ()
-    ) -> AsyncGenerator[Listed, None]:
-        """Yields the names that begin with ``wanted`` in order, fetching a page of each group at a time.
-        ``number`` is their type, or 0 for all types. It leaves out the names in the ``skipped`` groups."""
+    async def list_entries(
+        self, namespace: str, prefix: str, type_id: int, skipped_groups: Container[int] = ()
+    ) -> AsyncGenerator[ListingEntry, None]:
+        """Yields the names that begin with ``prefix`` in order, fetching a page of each group at a time.
+        ``type_id`` is their type, or 0 for all types. It leaves out the names in the ``skipped_groups``
+        groups."""
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
-        listed_by: ShardMap | None = None
-        every: list[_Pages] = []
-        last = ""
+        current_map: ShardMap | None = None
+        group_pages: list[_Pages] = []
+        last_name = ""
         while True:
             shard_map = driver.core.shard_map
             if shard_map is None:
                 raise Unavailable("no node was reached yet")
-            previous, listed_by = listed_by, shard_map
-            if previous is not shard_map and (previous is None or previous.moved_slots(shard_map)):
+            previous_map, current_map = current_map, shard_map
+            if previous_map is not shard_map and (
+                previous_map is None or previous_map.moved_slots(shard_map)
+            ):
                 # Names have moved to other groups: fetch new pages from all groups, starting after the last
                 # name that was yielded.
-                every = [
-                    _Pages(GroupId(group), last)
+                group_pages = [
+                    _Pages(GroupId(group), last_name)
                     for group in sorted(set(shard_map.owners))
-                    if group not in skipped
+                    if group not in skipped_groups
                 ]
-                await self._fetch(every, space, wanted, number)
+                await self._fetch(group_pages, namespace, prefix, type_id)
                 continue
-            waiting = [pages for pages in every if pages.found]
-            if not waiting:
+            nonempty_pages = [pages for pages in group_pages if pages.entries]
+            if not nonempty_pages:
                 return
-            first = min(waiting, key=_next_name)
-            one = first.found.pop()
-            if not first.found and first.after:
-                await self._fetch([first], space, wanted, number)
-            if one.name != last:  # While its slot moves, a name may be listed by two groups.
-                last = one.name
-                yield one
+            next_pages = min(nonempty_pages, key=_next_name)
+            entry = next_pages.entries.pop()
+            if not next_pages.entries and next_pages.after:
+                await self._fetch([next_pages], namespace, prefix, type_id)
+            if entry.name != last_name:  # While its slot moves, a name may be listed by two groups.
+                last_name = entry.name
+                yield entry
 
-    async def _fetch(self, every: list[_Pages], space: str, prefix: str, type: int) -> None:
+    async def _fetch(self, group_pages: list[_Pages], namespace: str, prefix: str, type: int) -> None:
         """Fetches the next pages of several groups at once. Skips pages without a name of the wanted type."""
         driver, core = self._driver, self._driver.core
-        while every:
+        while group_pages:
             calls: list[tuple[_Pages, Call]] = []
             try:
-                for pages in every:
-                    call = core.catalog.names(
-                        driver.clock(), pages.group, space, prefix, after=pages.after, type=type
+                for pages in group_pages:
+                    call = core.catalog.list_names(
+                        driver.clock(), pages.group, namespace, prefix, after=pages.after, type=type
                     )
                     calls.append((pages, call))
                 for pages, call in calls:
                     answer = await driver.outcome(call)
                     if answer is not None:
-                        found, pages.after = decode_listed(answer.result)
-                        pages.found = found[::-1]
+                        entries, pages.after = decode_listing_page(answer.result)
+                        pages.entries = entries[::-1]
             finally:
                 for _, call in calls:
                     core.cancel(driver.clock(), call)
             # A group that was removed meanwhile would never answer. Its names are in other groups now.
             groups = {} if core.shard_map is None else core.shard_map.groups
-            every = [pages for pages in every if not pages.found and pages.after and pages.group in groups]
+            group_pages = [
+                pages for pages in group_pages if not pages.entries and pages.after and pages.group in groups
+            ]
         # A name that moved meanwhile may be missing from both groups' pages. Refresh the shard map, so that
         # the caller notices the move.
         driver.begin()
@@ -171,4 +188,4 @@ class Catalog:
 
 
 def _next_name(pages: _Pages) -> bytes:
-    return pages.found[-1].name.encode()
+    return pages.entries[-1].name.encode()

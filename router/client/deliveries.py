@@ -39,7 +39,7 @@ class Delivery:
         """Whether no grant waits to be acknowledged or withdrawn."""
         return not self._grants
 
-    def keep(self, driver: Driver, call: Call) -> None:
+    def add_grant(self, driver: Driver, call: Call) -> None:
         self._grants.append((driver, call))
 
     def acknowledge(self) -> None:

@@ -13,8 +13,8 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
 NAME: Final = "quorate"
-_PROTOCOLS: Final = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL")
-_EXPORTER: Final = "OTEL_TRACES_EXPORTER"
+_PROTOCOL_VARIABLES: Final = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL")
+_EXPORTER_VARIABLE: Final = "OTEL_TRACES_EXPORTER"
 
 
 def tracer(attributes: tuple[tuple[str, str], ...] = ()) -> trace.Tracer:
@@ -28,21 +28,21 @@ def tracer_provider(attributes: tuple[tuple[str, str], ...] = ()) -> trace.Trace
     creates, with ``attributes`` describing the process."""
     provider = trace.get_tracer_provider()
     if isinstance(provider, trace.ProxyTracerProvider):  # The program has set none.
-        return _own_provider(attributes)
+        return _make_default_provider(attributes)
     return provider
 
 
 @cache
-def _own_provider(attributes: tuple[tuple[str, str], ...]) -> TracerProvider:
-    exporter = os.environ.get(_EXPORTER, "").strip() or "otlp"
+def _make_default_provider(attributes: tuple[tuple[str, str], ...]) -> TracerProvider:
+    exporter = os.environ.get(_EXPORTER_VARIABLE, "").strip() or "otlp"
     if exporter not in ("otlp", "none"):
-        raise ValueError(f"{_EXPORTER}={exporter}: Quorate itself exports only to otlp, or to none")
-    for variable in _PROTOCOLS:
+        raise ValueError(f"{_EXPORTER_VARIABLE}={exporter}: Quorate itself exports only to otlp, or to none")
+    for variable in _PROTOCOL_VARIABLES:
         protocol = os.environ.get(variable, "").strip()
         if protocol not in ("", "http/protobuf"):
             raise ValueError(f"{variable}={protocol}: Quorate exports by http/protobuf")
-    given = OTELResourceDetector().detect()  # Attributes from the environment take precedence.
-    provider = TracerProvider(resource=Resource.create(dict(attributes)).merge(given))
+    env_resource = OTELResourceDetector().detect()  # Attributes from the environment take precedence.
+    provider = TracerProvider(resource=Resource.create(dict(attributes)).merge(env_resource))
     if exporter == "otlp":
         from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 

@@ -19,20 +19,20 @@ from quorate.primitives.errors import Code, Overloaded, ProtocolError, TypeMisma
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.codec import check_namespace, decode_value
 from quorate.primitives.wire.ids import GroupId
-from quorate.router.client.admin import ASKED_AT_ONCE, PAUSE_S
+from quorate.router.client.admin import CONCURRENT_GROUPS_MAX, OVERLOAD_PAUSE_S
 from quorate.router.client.catalog import Catalog
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call
 from quorate.router.shardmap import ShardMap
 
-DELETED_AT_ONCE: Final = 256
+CONCURRENT_DELETIONS_MAX: Final = 256
 """The maximum number of deletions of unpartitioned primitives that are in progress at a time."""
 PARTITIONED_WEIGHT: Final = 16
 """The deletion of a partitioned primitive counts as this many deletions. A node runs only 32 such deletions
 at a time, and delays further ones by a second."""
-_NO_GROUP: Final = "there is no group"
-_NO_OPERATION: Final = "there is no operation"
+_NO_GROUP_PREFIX: Final = "there is no group"
+_NO_OPERATION_PREFIX: Final = "there is no operation"
 """The prefixes of a node's error messages for an unknown group and an unknown operation."""
 
 
@@ -54,22 +54,25 @@ class Namespaces:
     def __init__(self, driver: ClientDriver) -> None:
         self._driver: Final = driver
 
-    async def listed(self) -> AsyncIterator[Namespace]:
+    async def list_namespaces(self) -> AsyncIterator[Namespace]:
         """Yields the namespaces in order. A name that moves to another group during a count may be missed, so
         the groups count again until every slot has stayed in its place during one count."""
-        found: Counter[str] = Counter()
-        unsure: frozenset[int] | None = None
-        before = await self._shard_map()
-        while unsure is None or unsure:
-            counted = await self._count(before)
-            after = await self._shard_map()
-            moved = before.moved_slots(after)
-            found = found | counted if moved else counted
-            before, unsure = after, moved if unsure is None else unsure & moved
-        for name in sorted(found):
-            yield Namespace(name, found[name])
+        totals: Counter[str] = Counter()
+        unsettled_slots: frozenset[int] | None = None
+        map_before = await self._fetch_shard_map()
+        while unsettled_slots is None or unsettled_slots:
+            counts = await self._count(map_before)
+            map_after = await self._fetch_shard_map()
+            moved_slots = map_before.moved_slots(map_after)
+            totals = totals | counts if moved_slots else counts
+            map_before, unsettled_slots = (
+                map_after,
+                moved_slots if unsettled_slots is None else unsettled_slots & moved_slots,
+            )
+        for name in sorted(totals):
+            yield Namespace(name, totals[name])
 
-    async def _shard_map(self) -> ShardMap:
+    async def _fetch_shard_map(self) -> ShardMap:
         driver = self._driver
         driver.begin()
         await driver.outcome(driver.core.node_requests.shard_map(everywhere=True))
@@ -80,89 +83,89 @@ class Namespaces:
     async def _count(self, shard_map: ShardMap) -> Counter[str]:
         """Counts the names of all groups page by page, by namespace. Waits for groups without a leader."""
         driver, core = self._driver, self._driver.core
-        counted: Counter[str] = Counter()
-        pages = {GroupId(group): b"" for group in sorted(set(shard_map.owners))}
-        while pages:
+        counts: Counter[str] = Counter()
+        page_starts = {GroupId(group): b"" for group in sorted(set(shard_map.owners))}
+        while page_starts:
             driver.begin()
             calls = {
                 group: core.node_requests.admin("namespaces", [group, start])
-                for group, start in islice(pages.items(), ASKED_AT_ONCE)
+                for group, start in islice(page_starts.items(), CONCURRENT_GROUPS_MAX)
             }
             try:
                 for group, call in calls.items():
-                    following = await self._take_page(group, call, counted, pages.pop(group))
-                    if following is not None:
-                        pages[group] = following
+                    next_start = await self._take_page(group, call, counts, page_starts.pop(group))
+                    if next_start is not None:
+                        page_starts[group] = next_start
             finally:
                 for call in calls.values():
                     core.cancel(driver.clock(), call)
-        return counted
+        return counts
 
     async def _take_page(
-        self, group: GroupId, call: Call, counted: Counter[str], start: bytes
+        self, group: GroupId, call: Call, counts: Counter[str], start: bytes
     ) -> bytes | None:
-        """Waits for a group's page that begins at ``start``, and adds its counts to ``counted``. Returns the
+        """Waits for a group's page that begins at ``start``, and adds its counts to ``counts``. Returns the
         start of the page to request next, or None if the group is done."""
         try:
             answer = await self._driver.outcome(call)
         except (Unavailable, Overloaded):
             answer = None
         except ProtocolError as error:
-            if str(error).startswith(_NO_OPERATION):
+            if str(error).startswith(_NO_OPERATION_PREFIX):
                 text = "a node runs an older release that cannot list namespaces: upgrade every node first"
                 raise ProtocolError(text) from None
-            if not str(error).startswith(_NO_GROUP):
+            if not str(error).startswith(_NO_GROUP_PREFIX):
                 raise
-            if group not in (await self._shard_map()).groups:
+            if group not in (await self._fetch_shard_map()).groups:
                 return None  # The group was removed. Its slots have moved, so the caller counts again.
             answer = None  # The node that was asked does not know this group yet.
         if answer is None:
-            await anyio.sleep(PAUSE_S)
+            await anyio.sleep(OVERLOAD_PAUSE_S)
             return start
         page = decode_value(answer.result)
-        counted.update(page["namespaces"])
-        following: bytes | None = page["following"]
-        return following
+        counts.update(page["namespaces"])
+        next_start: bytes | None = page["following"]
+        return next_start
 
     async def delete(self, namespace: str, progress: Callable[[int], object] | None = None) -> int:
         """Deletes the primitives of a namespace in the order of their names, several at a time. Returns how
         many it has deleted; ``progress`` gets that number whenever a deletion has ended."""
-        space, driver, core = check_namespace(namespace), self._driver, self._driver.core
-        under_way: deque[tuple[Reference, Call, int]] = deque()
-        catalog, deleted, load = Catalog(driver), 0, 0
+        checked_namespace, driver, core = check_namespace(namespace), self._driver, self._driver.core
+        in_flight: deque[tuple[Reference, Call, int]] = deque()
+        catalog, deleted_count, load = Catalog(driver), 0, 0
 
         async def finish_down_to(limit: int) -> None:
-            nonlocal deleted, load
+            nonlocal deleted_count, load
             while load > limit:
-                ref, call, weight = under_way[0]
-                deleted += await self._has_deleted(ref, call)
-                under_way.popleft()
+                ref, call, weight = in_flight[0]
+                deleted_count += await self._await_deletion(ref, call)
+                in_flight.popleft()
                 load -= weight
                 if progress is not None:
-                    progress(deleted)
+                    progress(deleted_count)
 
         try:
-            async with aclosing(catalog.listed(space, "", 0)) as names:
-                async for one in names:
-                    ref = Reference(space, one.name, one.type, None, None)
+            async with aclosing(catalog.list_entries(checked_namespace, "", 0)) as entries:
+                async for entry in entries:
+                    ref = Reference(checked_namespace, entry.name, entry.type, None, None)
                     # This client holds the primitive, and must release it too.
-                    if driver.holds.of((space, one.name)):
+                    if driver.holds.list_by_name((checked_namespace, entry.name)):
                         with suppress(TypeMismatch):  # Another client has deleted it and reused the name.
-                            deleted += await catalog.delete(ref)
+                            deleted_count += await catalog.delete(ref)
                         continue
-                    weight = PARTITIONED_WEIGHT if one.partitions else 1
-                    under_way.append((ref, core.catalog.delete(driver.begin(), ref), weight))
+                    weight = PARTITIONED_WEIGHT if entry.partitions else 1
+                    in_flight.append((ref, core.catalog.delete(driver.begin(), ref), weight))
                     load += weight
-                    if load >= DELETED_AT_ONCE:
-                        await finish_down_to(DELETED_AT_ONCE // 2)
+                    if load >= CONCURRENT_DELETIONS_MAX:
+                        await finish_down_to(CONCURRENT_DELETIONS_MAX // 2)
             await finish_down_to(0)
         finally:
-            for ref, call, _ in under_way:
+            for ref, call, _ in in_flight:
                 core.cancel(driver.clock(), call)
                 core.catalog.forget(ref)
-        return deleted
+        return deleted_count
 
-    async def _has_deleted(self, ref: Reference, call: Call) -> bool:
+    async def _await_deletion(self, ref: Reference, call: Call) -> bool:
         try:
             answer = await self._driver.outcome(call)
         except TypeMismatch:

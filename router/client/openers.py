@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final, cast
 
 from quorate.primitives.handles.handle import ClientPort, Handle
-from quorate.primitives.registry import handle as handle_class
+from quorate.primitives.registry import load_handle_class as handle_class
 from quorate.router.client.openers_generated import TypedOpeners
 from quorate.router.client.transacting import Transacting
 
@@ -27,11 +27,11 @@ class Openers(TypedOpeners, Transacting):
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
         try:
-            made: Any = handle_class(type_name)
+            handle_type: Any = handle_class(type_name)
         except KeyError:
             raise ValueError(f"there is no primitive of type {type_name!r}") from None
-        space = self._namespace if namespace is None else namespace
-        return cast(Handle, made(self._sender(), space, name, **options))
+        target_namespace = self._namespace if namespace is None else namespace
+        return cast(Handle, handle_type(self._get_port(), target_namespace, name, **options))
 
-    def _sender(self) -> ClientPort:
+    def _get_port(self) -> ClientPort:
         return self._port or cast(ClientPort, self)

@@ -21,7 +21,7 @@ from quorate.primitives.wire.records import Type
 from quorate.router.client.driver import ClientDriver
 from quorate.router.session.calls import Call as Request
 
-_LOOKS: Final = 10
+_POLLS_PER_TIMEOUT: Final = 10
 _PAUSE_SECONDS_MIN: Final = 0.01
 
 
@@ -57,12 +57,12 @@ class Overdue:
 
     def __init__(self, seconds: float, driver: ClientDriver) -> None:
         self.seconds: Final = seconds
-        self.pause_s: Final = max(seconds / _LOOKS, _PAUSE_SECONDS_MIN)
+        self.pause_s: Final = max(seconds / _POLLS_PER_TIMEOUT, _PAUSE_SECONDS_MIN)
         self._driver: Final = driver
         self._now = 0.0
         """A virtual time that advances by ``pause_s`` with each poll. The real clock would mislead after this
         process was paused, when answers may have arrived but are still unread."""
-        self._since: dict[tuple[object, object, bool], float] = {}
+        self._wait_started: dict[tuple[object, object, bool], float] = {}
         """When a waiter was first seen to wait for a request or a watch. The flag in the key says whether
         other clients may delay the request: a long wait for them must not count once the request is sent
         again."""
@@ -72,25 +72,25 @@ class Overdue:
     def look(self) -> list[Wait]:
         """Advances the time by ``pause_s``, sends any probes that are due, and returns the current waits."""
         now = self._now = self._now + self.pause_s
-        before, self._since = self._since, {}
-        probes, self._probes = self._probes, {}
+        previous_starts, self._wait_started = self._wait_started, {}
+        previous_probes, self._probes = self._probes, {}
         waits: list[Wait] = []
-        for waiters, awaited, slots in self._waits():
+        for waiters, awaited, slots in self._iter_waits():
             # Build a list, so that any() cannot short-circuit: every group has to be probed.
-            is_silent = not slots or any([self._is_silent(now, slot, probes) for slot in slots])  # noqa: C419
+            is_silent = not slots or any([self._probe_group(now, slot, previous_probes) for slot in slots])  # noqa: C419
             for waiter in waiters:
                 key = waiter, awaited, bool(slots)
-                since = self._since[key] = before.get(key, now)
+                since = self._wait_started[key] = previous_starts.get(key, now)
                 is_overdue = is_silent and now >= since + self.seconds
                 waits.append(Wait(waiter, awaited, bool(slots), not slots and since < now, is_overdue))
-        for probe in probes.values():
+        for probe in previous_probes.values():
             self._driver.give_up(probe.request)
         return waits
 
-    def _waits(self) -> Iterator[tuple[Collection[Any], object, list[int]]]:
+    def _iter_waits(self) -> Iterator[tuple[Collection[Any], object, list[int]]]:
         """Yields each request or watch with the calls that wait for it, and with the slots to probe. There
         are slots to probe only if other clients may delay the request or watch."""
-        requests, watches = self._driver.awaited()
+        requests, watches = self._driver.list_awaited()
         for request in requests:
             if request.waiters:
                 is_in_line = request.may_await_grant and request.type != Type.CATALOG and request.sends > 0
@@ -99,13 +99,13 @@ class Overdue:
             if watch.waiters:
                 yield watch.waiters, watch, watch.slots()
 
-    def _is_silent(self, now: float, slot: int, earlier: dict[int, _Probe]) -> bool:
-        """Returns whether the probe of a slot's group is overdue. Reuses the group's probe from ``earlier``,
-        or sends a new probe if one is due."""
+    def _probe_group(self, now: float, slot: int, previous_probes: dict[int, _Probe]) -> bool:
+        """Returns whether the probe of a slot's group is overdue. Reuses the group's probe from
+        ``previous_probes``, or sends a new probe if one is due."""
         driver = self._driver
         assert driver.core.shard_map is not None
         group = driver.core.shard_map.group(slot)
-        probe = self._probes.get(group) or earlier.pop(group, None)
+        probe = self._probes.get(group) or previous_probes.pop(group, None)
         if probe is None or (probe.request.done and now >= probe.sent + self.seconds / 2):
             with suppress(ClientClosed, Overloaded):  # The next poll tries again.
                 probe = _Probe(driver.core.catalog.probe(driver.begin(), slot), now)
@@ -130,7 +130,7 @@ class RequestTimeouts:
         for wait in overdue.look():
             if wait.is_overdue:
                 text = f"the cluster gave no answer within the call_timeout of {overdue.seconds:g} s"
-                error = TimeoutError("; ".join(filter(None, (text, driver.why_waiting()))))
+                error = TimeoutError("; ".join(filter(None, (text, driver.describe_wait_reason()))))
                 if isinstance(wait.awaited, Request):
                     driver.interrupt(wait.awaited, error)
                 else:

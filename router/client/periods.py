@@ -14,7 +14,7 @@ from typing import Any, Final
 import anyio
 
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.handles.callers import WAITERS, would_wait
+from quorate.primitives.handles.callers import WAITERS, give_up_if_nonblocking
 from quorate.primitives.handles.items import Items
 from quorate.primitives.handles.lasting import PAUSE_SECONDS
 from quorate.primitives.types.map.handle import Map
@@ -37,15 +37,17 @@ def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
         else:
             merged.append([first, last])
     if len(merged) > RANGES_MAX:
-        at = min(range(1, len(merged)), key=lambda at: merged[at][0] - merged[at - 1][1])
-        merged[at - 1 : at + 1] = [[merged[at - 1][0], merged[at][1]]]
+        gap_index = min(
+            range(1, len(merged)), key=lambda gap_index: merged[gap_index][0] - merged[gap_index - 1][1]
+        )
+        merged[gap_index - 1 : gap_index + 1] = [[merged[gap_index - 1][0], merged[gap_index][1]]]
     return merged
 
 
 class Periods(Items[datetime]):
     """An async iterator over the periods that this program claims."""
 
-    __slots__ = ("_claims", "_id", "_period_ms", "_problem", "_seen")
+    __slots__ = ("_claim_id", "_claims", "_last_error_type", "_last_period", "_period_ms")
 
     MAY_WAIT: Final = False
     """Tells blocking clients not to prefetch, which would claim a period in advance."""
@@ -54,28 +56,28 @@ class Periods(Items[datetime]):
         super().__init__()
         self._claims: Final = claims
         self._period_ms: Final = period_ms
-        self._id = os.urandom(8).hex()
+        self._claim_id = os.urandom(8).hex()
         """A random id by which this iterator recognizes its own claim if a cancellation or an outage has
         hidden the outcome. Each claim gets a new id, since a clock that is set back shows the same period
         again."""
-        self._seen: int | None = None
+        self._last_period: int | None = None
         """The last period that this iterator claimed, or found claimed by another program."""
-        self._problem: type[Exception] | None = None
+        self._last_error_type: type[Exception] | None = None
 
     def _read_clock(self) -> tuple[int, float]:
         """Returns the current period's number, and the seconds until the next period."""
-        number, past_ms = divmod(time.time() * 1000, self._period_ms)
-        return int(number), (self._period_ms - past_ms) / 1000
+        number, elapsed_ms = divmod(time.time() * 1000, self._period_ms)
+        return int(number), (self._period_ms - elapsed_ms) / 1000
 
     async def _next(self) -> datetime:
         WAITERS.set(None)  # Exempt this wait from a blocking client's `call_timeout`.
         while True:
-            number, left_s = self._read_clock()
-            if number == self._seen:
-                would_wait()
-                await anyio.sleep(min(left_s, _SLEEP_SECONDS_MAX))
-            elif (is_own := await self._try_claim(number)) is not None and number != self._seen:
-                self._seen, self._id = number, os.urandom(8).hex()
+            number, remaining_s = self._read_clock()
+            if number == self._last_period:
+                give_up_if_nonblocking()
+                await anyio.sleep(min(remaining_s, _SLEEP_SECONDS_MAX))
+            elif (is_own := await self._try_claim(number)) is not None and number != self._last_period:
+                self._last_period, self._claim_id = number, os.urandom(8).hex()
                 if is_own and self._read_clock()[0] == number:
                     return _EPOCH + timedelta(milliseconds=number * self._period_ms)
 
@@ -87,22 +89,22 @@ class Periods(Items[datetime]):
         except QuorateError as error:
             if error.retry == Retry.NEVER:
                 raise
-            if type(error) is not self._problem:
-                self._problem = type(error)
+            if type(error) is not self._last_error_type:
+                self._last_error_type = type(error)
                 self._claims._port._warn(f"the job {self._claims.name!r} waits: {error}")
             await anyio.sleep(PAUSE_SECONDS)
             return None
-        self._problem = None
+        self._last_error_type = None
         return is_own
 
     async def _claim(self, number: int) -> bool | None:
-        entry, claim = await self._claims.entry(self._period_ms), [number, self._id]
-        known = {"periods": [], "last": None} if entry is None else entry.value
-        if not isinstance(known, dict) or known.keys() != {"periods", "last"}:
+        entry, claim = await self._claims.entry(self._period_ms), [number, self._claim_id]
+        stored_claims = {"periods": [], "last": None} if entry is None else entry.value
+        if not isinstance(stored_claims, dict) or stored_claims.keys() != {"periods", "last"}:
             raise ValueError(f"the map {self._claims.name!r} has other data: give the job a name of its own")
-        if any(first <= number <= last for first, last in known["periods"]):
-            return bool(known["last"] == claim)
-        ranges = add_period(known["periods"], number)
+        if any(first <= number <= last for first, last in stored_claims["periods"]):
+            return bool(stored_claims["last"] == claim)
+        ranges = add_period(stored_claims["periods"], number)
         # A namespace at its quota permits only values that do not grow. So pad the list to a fixed length
         # with copies of the last range.
         value = {"periods": ranges + ranges[-1:] * (RANGES_MAX - len(ranges)), "last": claim}

@@ -51,12 +51,12 @@ async def run_in_thread(
             except BaseException as error:
                 outcome.set_exception(error)
 
-    calls = thread_calls.is_cancelled
-    calls[outcome] = False
+    cancelled_by_call = thread_calls.is_cancelled
+    cancelled_by_call[outcome] = False
     try:
         return await _wait_for(work, outcome, on_cancel)
     finally:
-        del calls[outcome]
+        del cancelled_by_call[outcome]
 
 
 async def _wait_for(
@@ -75,7 +75,7 @@ async def _wait_for(
         if outcome.cancel():
             raise
         # Raise it later: anyio would mistake any cancellation that is raised inside this clause for its own.
-        first = error
+        first_cancellation = error
     else:
         return outcome.result()
     thread_calls.is_cancelled[outcome] = True
@@ -85,21 +85,21 @@ async def _wait_for(
         if on_cancel is not None:
             on_cancel()
     finally:
-        last = await _wait_despite_cancellation(ended)
+        last_cancellation = await _wait_despite_cancellation(ended)
         if (failure := outcome.exception()) is not None:
             warn(f"the function of a cancelled run_in_thread failed:\n{''.join(format_exception(failure))}")
     # Prefer the later cancellation: a cancel scope would swallow the first, and the later one would be lost.
-    raise last or first
+    raise last_cancellation or first_cancellation
 
 
 async def _wait_despite_cancellation(event: anyio.Event) -> BaseException | None:
     """Waits for ``event`` even if the task is cancelled. Returns the last interruption that got through the
     shield (``Task.cancel``, or Ctrl-C under trio), or None."""
-    last: BaseException | None = None
+    last_interruption: BaseException | None = None
     with anyio.CancelScope(shield=True):
         while not event.is_set():
             try:
                 await event.wait()
             except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
-                last = error
-    return last
+                last_interruption = error
+    return last_interruption

@@ -26,7 +26,7 @@ class Timers:
         self._pending: Final[dict[int, Callable[[], None]]] = {}
         self._numbers: Final = count(1)
         self._now: Final = trio.lowlevel.current_clock().current_time
-        self._sleep: trio.CancelScope | None = None
+        self._sleep_scope: trio.CancelScope | None = None
 
     def start(self, seconds: float, expire: Callable[[], None]) -> int:
         """Starts a timer that calls ``expire`` after ``seconds``. That function must neither block nor raise.
@@ -39,8 +39,8 @@ class Timers:
         heappush(heap, (deadline, number))
         while heap[0][1] not in pending:  # Drop cancelled timers now: waking up for them would cost more.
             heappop(heap)
-        if self._sleep is not None and heap[0][0] != self._sleep.deadline:
-            self._sleep.deadline = heap[0][0]
+        if self._sleep_scope is not None and heap[0][0] != self._sleep_scope.deadline:
+            self._sleep_scope.deadline = heap[0][0]
         return number
 
     def cancel(self, number: int) -> None:
@@ -51,9 +51,9 @@ class Timers:
         """Serves the timers until cancelled. Another task may then take over."""
         heap, pending = self._heap, self._pending
         while True:
-            with trio.move_on_at(heap[0][0] if heap else math.inf) as self._sleep:
+            with trio.move_on_at(heap[0][0] if heap else math.inf) as self._sleep_scope:
                 await trio.sleep_forever()
-            self._sleep, now, due = None, self._now(), []
+            self._sleep_scope, now, due = None, self._now(), []
             while heap and (heap[0][0] <= now or heap[0][1] not in pending):
                 due.append(heappop(heap)[1])
             for number in due:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from quorate.primitives.handles.handle import ClientPort, Handle
 from quorate.primitives.public import publish
 from quorate.primitives.wire.codec import check_name
-from quorate.primitives.wire.together import KEY, full_name
+from quorate.primitives.wire.together import KEY_TERM, make_full_name
 from quorate.router.client.openers import Openers
 
 
@@ -22,16 +22,18 @@ class Together(Openers):
     def __init__(self, opener: Openers, key: str, namespace: str | None = None) -> None:
         super().__init__(opener.namespace if namespace is None else namespace)
         self._opener: Final = opener
-        self.key: Final[str] = check_name(key, KEY)
+        self.key: Final[str] = check_name(key, KEY_TERM)
         """The key that the primitives share, in NFC."""
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
-        space = self._namespace if namespace is None else namespace
-        return self._opener.open(type_name, full_name(self.key, name), namespace=space, **options)
+        target_namespace = self._namespace if namespace is None else namespace
+        return self._opener.open(
+            type_name, make_full_name(self.key, name), namespace=target_namespace, **options
+        )
 
-    def _sender(self) -> ClientPort:
-        return self._opener._sender()
+    def _get_port(self) -> ClientPort:
+        return self._opener._get_port()
 
     def __repr__(self) -> str:
         return f"<together {self.key}>"

@@ -25,7 +25,7 @@ Arguments = TypeVarTuple("Arguments")
 class Transacting:
     """The part of a client that runs transactions, which change several primitives at once."""
 
-    def _sender(self) -> ClientPort:
+    def _get_port(self) -> ClientPort:
         """Returns the port that executes the calls."""
         raise NotImplementedError
 
@@ -57,12 +57,9 @@ class Transacting:
         other respects, the rules of :meth:`transact` across groups apply. Needs feature level 15.
         """
         # Imported late: it loads the map and value types.
-        from quorate.primitives.transactions.atomically import (
-            Calls,
-            run_atomically,
-        )
+        from quorate.primitives.transactions.atomically import Calls, run_atomically
 
-        return await run_atomically(Calls(self._sender(), self.transact), function, args, runs)
+        return await run_atomically(Calls(self._get_port(), self.transact), function, args, runs)
 
     @overload
     async def transact(self, a: Step[A], /, *, across_groups: bool = False) -> tuple[A]: ...
@@ -142,11 +139,11 @@ class Transacting:
         examines more than 3,000
         entries: call it by itself then.
         """
-        return await _transaction()(self._sender(), steps, across_groups=across_groups).run()
+        return await _import_transact_call()(self._get_port(), steps, across_groups=across_groups).run()
 
 
 @cache
-def _transaction() -> type[TransactCall]:
+def _import_transact_call() -> type[TransactCall]:
     from quorate.primitives.transactions.transaction import (
         TransactCall,  # Imported late: it loads the descriptions of all types.
     )

@@ -7,7 +7,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from quorate.primitives.errors import ClientClosed
-from quorate.primitives.handles.callers import WAITERS, would_wait
+from quorate.primitives.handles.callers import WAITERS, give_up_if_nonblocking
 from quorate.primitives.handles.lasting import PATIENCE
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
@@ -26,9 +26,9 @@ class ClientWatch:
     """Implements ``quorate.primitives.handles.watch.WatchPort``."""
 
     __slots__ = (
-        "_batch",
         "_closed",
         "_driver",
+        "_events_in_row",
         "_interruption",
         "_is_in_call",
         "_options",
@@ -45,8 +45,8 @@ class ClientWatch:
         self._ref: Final = ref
         self._options: Final = options
         self._watch: SessionWatch | None = None
-        self._sleeper: Final = driver.sleeper()
-        self._batch = 0
+        self._sleeper: Final = driver.make_sleeper()
+        self._events_in_row = 0
         self._closed = False
         self._is_in_call = False
         """Whether the current wait is part of a single call, which can be interrupted, and not of an ``async
@@ -69,7 +69,7 @@ class ClientWatch:
         return self._watch is not None and self._watch.existed
 
     @property
-    def is_here(self) -> bool:
+    def is_in_client_thread(self) -> bool:
         return get_ident() == self._thread
 
     @property
@@ -129,14 +129,14 @@ class ClientWatch:
         return event
 
     async def next(self) -> StreamEvent:
-        self._batch += 1
-        if self._batch > _BATCH_MAX:
-            self._batch = 0
+        self._events_in_row += 1
+        if self._events_in_row > _BATCH_MAX:
+            self._events_in_row = 0
             await self._driver.checkpoint()
         else:
             await self._driver.checkpoint_if_cancelled()
         while (event := self.pop()) is None:
-            would_wait()
+            give_up_if_nonblocking()
             await self._park(is_in_call=PATIENCE.get() is False)
         return event
 
@@ -148,7 +148,9 @@ class ClientWatch:
                 "another task waits for this watch's events, which are for one task: call watch() for each"
             )
         self._is_in_call, self._interruption = is_in_call, None
-        self.waiters = IN_CALL if is_in_call and self._driver.look_for_overdue is not None else WAITERS.get()
+        self.waiters = (
+            IN_CALL if is_in_call and self._driver.expire_overdue_requests is not None else WAITERS.get()
+        )
         try:
             await self._sleeper.sleep()
         finally:

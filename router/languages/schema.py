@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 PACKAGE: Final = "quorate.v1"
-FILE: Final = Path(__file__).with_name("schema.generated.json")
+SCHEMA_FILE: Final = Path(__file__).with_name("schema.generated.json")
 SCALARS: Final = {
     "bool": "bool",
     "int": "int64",
@@ -85,7 +85,7 @@ class Service(msgspec.Struct, omit_defaults=True):
 
     def path(self, method: Method) -> str:
         """Returns the full gRPC path of a method of this service."""
-        return f"/{PACKAGE}.{self.name}Service/{camel(method.name)}"
+        return f"/{PACKAGE}.{self.name}Service/{to_pascal_case(method.name)}"
 
 
 class Schema(msgspec.Struct, omit_defaults=True):
@@ -104,12 +104,12 @@ class Schema(msgspec.Struct, omit_defaults=True):
         return max(field.since for message in self.messages.values() for field in message.fields)
 
 
-def camel(name: str) -> str:
+def to_pascal_case(name: str) -> str:
     """Converts a snake_case name to PascalCase: ``put_if_absent`` becomes ``PutIfAbsent``."""
     return "".join(part[:1].upper() + part[1:] for part in name.split("_"))
 
 
-def streams(kind: Kind) -> tuple[bool, bool]:
+def get_streaming_flags(kind: Kind) -> tuple[bool, bool]:
     """Returns whether a method of this kind takes a request stream, and whether it returns a response
     stream."""
     return kind in ("taking", "pulling", "session"), kind != "plain"
@@ -117,4 +117,4 @@ def streams(kind: Kind) -> tuple[bool, bool]:
 
 def load() -> Schema:
     """Loads the schema from the committed file ``schema.generated.json``, which has no doc texts."""
-    return msgspec.json.decode(FILE.read_bytes(), type=Schema)
+    return msgspec.json.decode(SCHEMA_FILE.read_bytes(), type=Schema)

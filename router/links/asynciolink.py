@@ -9,13 +9,13 @@ from collections.abc import Callable
 from typing import Any, Final, cast
 
 from quorate.router.addresses import split_address
-from quorate.router.links.dialing import QUEUE_BYTES_MAX, open_socket, plain_reason
+from quorate.router.links.dialing import QUEUE_BYTES_MAX, format_os_error, open_socket
 from quorate.router.tls import CLOSED_EARLY, NotTls, TlsFailed
 from quorate.router.tls.certificates import Credentials
 from quorate.router.tls.tlssession import TlsSession
 
 
-def runs_here(loop: asyncio.AbstractEventLoop) -> bool:
+def is_running_in(loop: asyncio.AbstractEventLoop) -> bool:
     """Returns whether the caller is running in ``loop``. If not, the caller may be in another thread, or
     Python may be closing a coroutine that the program has abandoned."""
     try:
@@ -29,22 +29,22 @@ class AsyncioLink(asyncio.Protocol):
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
-        self._received: Callable[[bytes], None] | None = None
-        self._ended: Callable[[str], None] | None = None
-        self._early: list[bytes] = []
-        self._reason: str | None = None
+        self._on_data: Callable[[bytes], None] | None = None
+        self._on_ended: Callable[[str], None] | None = None
+        self._early_data: list[bytes] = []
+        self._close_reason: str | None = None
         self.closed: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
         """A future that completes once the socket is closed."""
 
-    def start(self, received: Callable[[bytes], None], ended: Callable[[str], None]) -> None:
-        """Calls ``received`` with all data from now on, and ``ended`` once, with the reason, when the other
+    def start(self, on_data: Callable[[bytes], None], on_ended: Callable[[str], None]) -> None:
+        """Calls ``on_data`` with all data from now on, and ``on_ended`` once, with the reason, when the other
         end or the network has ended the connection. Neither may raise."""
-        self._received, self._ended = received, ended
-        early, self._early = self._early, []
-        for data in early:
-            received(data)
+        self._on_data, self._on_ended = on_data, on_ended
+        early_data, self._early_data = self._early_data, []
+        for data in early_data:
+            on_data(data)
         if self.closed.done():
-            ended(self._reason or "closed")
+            on_ended(self._close_reason or "closed")
 
     def send(self, data: bytes) -> bool:
         """Sends ``data`` or queues it; never blocks. Returns False if the connection is gone, or is aborted
@@ -53,9 +53,9 @@ class AsyncioLink(asyncio.Protocol):
         if transport is None or transport.is_closing():
             return False
         transport.write(data)
-        waiting = transport.get_write_buffer_size()
-        if waiting > QUEUE_BYTES_MAX:
-            self._reason = f"the other end does not read: {waiting} bytes wait to be sent"
+        queued_bytes = transport.get_write_buffer_size()
+        if queued_bytes > QUEUE_BYTES_MAX:
+            self._close_reason = f"the other end does not read: {queued_bytes} bytes wait to be sent"
             transport.abort()
             return False
         return True
@@ -68,8 +68,8 @@ class AsyncioLink(asyncio.Protocol):
 
     def fileno(self) -> int:
         """The socket's descriptor; -1 if it is closed."""
-        found: Any = None if self._transport is None else self._transport.get_extra_info("socket")
-        return -1 if found is None else int(found.fileno())
+        sock: Any = None if self._transport is None else self._transport.get_extra_info("socket")
+        return -1 if sock is None else int(sock.fileno())
 
     # --- Called by the event loop ---------------------------------------------------------------------
 
@@ -77,19 +77,19 @@ class AsyncioLink(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
-        if self._received is None:
-            self._early.append(data)
+        if self._on_data is None:
+            self._early_data.append(data)
         else:
-            self._received(data)
+            self._on_data(data)
 
     def connection_lost(self, error: Exception | None) -> None:
-        if self._reason is None:
-            self._reason = "the other end closed the connection"
+        if self._close_reason is None:
+            self._close_reason = "the other end closed the connection"
             if isinstance(error, OSError):
-                self._reason = plain_reason(error)
+                self._close_reason = format_os_error(error)
         self.closed.set_result(None)
-        if self._ended is not None:
-            self._ended(self._reason)
+        if self._on_ended is not None:
+            self._on_ended(self._close_reason)
 
 
 class TlsLink(AsyncioLink):
@@ -98,7 +98,7 @@ class TlsLink(AsyncioLink):
     def __init__(self, session: TlsSession) -> None:
         super().__init__()
         self._session: Final = session
-        self.secured: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
+        self.handshake_done: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
         """A future that completes with the TLS handshake. It raises :class:`TlsFailed` if the handshake
         fails."""
 
@@ -118,13 +118,13 @@ class TlsLink(AsyncioLink):
                 super().send(self._session.advance(data))
                 if not self._session.is_open:
                     return
-                self._settle(None)
+                self._finish_handshake(None)
                 data = b""  # Frames may have come with the end of the handshake.
             data = self._session.decrypt(data)
         except TlsFailed as failure:
-            self._reason = plain_reason(failure)
+            self._close_reason = format_os_error(failure)
             super().send(failure.reply)
-            self._settle(failure)
+            self._finish_handshake(failure)
             if self._transport is not None:
                 self._transport.close()
             return
@@ -133,49 +133,49 @@ class TlsLink(AsyncioLink):
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
-        self._settle(TlsFailed(CLOSED_EARLY))
+        self._finish_handshake(TlsFailed(CLOSED_EARLY))
 
-    def _settle(self, failure: TlsFailed | None) -> None:
-        if self.secured.done():
+    def _finish_handshake(self, failure: TlsFailed | None) -> None:
+        if self.handshake_done.done():
             return
         if failure is None:
-            self.secured.set_result(None)
+            self.handshake_done.set_result(None)
         else:
-            self.secured.set_exception(failure)
+            self.handshake_done.set_exception(failure)
 
 
-async def link_over(connected: socket.socket) -> AsyncioLink:
+async def make_link(sock: socket.socket) -> AsyncioLink:
     """Creates a link over a connected socket. The link closes the socket when it ends."""
-    _, link = await asyncio.get_running_loop().create_connection(AsyncioLink, sock=connected)
+    _, link = await asyncio.get_running_loop().create_connection(AsyncioLink, sock=sock)
     return link
 
 
-async def _secured(connected: socket.socket, credentials: Credentials, host: str) -> AsyncioLink:
+async def _make_tls_link(sock: socket.socket, credentials: Credentials, host: str) -> AsyncioLink:
     """Creates a TLS link over a connected socket, and waits for the handshake. Raises :class:`TlsFailed`."""
     _, link = await asyncio.get_running_loop().create_connection(
-        lambda: TlsLink(TlsSession(credentials, host)), sock=connected
+        lambda: TlsLink(TlsSession(credentials, host)), sock=sock
     )
     try:
-        await link.secured
+        await link.handshake_done
     except BaseException:
         link.close()
         raise
     return link
 
 
-async def dial_tcp(address: str, limit_s: float, credentials: Credentials | None = None) -> AsyncioLink:
+async def dial_tcp(address: str, timeout_s: float, credentials: Credentials | None = None) -> AsyncioLink:
     """Connects to the node at ``host:port``, with TLS if there are ``credentials``. Raises ``OSError`` with a
-    readable ``strerror``, and ``TimeoutError`` after ``limit_s``."""
+    readable ``strerror``, and ``TimeoutError`` after ``timeout_s``."""
     try:
         host, port = split_address(address)
     except ValueError as error:  # A node may advertise an invalid address.
         raise OSError(errno.EINVAL, str(error)) from error
-    connected = await open_socket(host, port, limit_s)
+    sock = await open_socket(host, port, timeout_s)
     if credentials is None:
-        return await link_over(connected)
+        return await make_link(sock)
     try:
-        return await _secured(connected, credentials, host)
+        return await _make_tls_link(sock, credentials, host)
     except NotTls:
         if not credentials.allows_plaintext:
             raise
-    return await link_over(await open_socket(host, port, limit_s))
+    return await make_link(await open_socket(host, port, timeout_s))

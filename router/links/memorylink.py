@@ -27,12 +27,12 @@ class MemoryLink:
 
     __slots__ = (
         "_drainer",
-        "_ended",
         "_finishing",
         "_inbox",
         "_inbox_bytes",
         "_is_taking",
-        "_lost",
+        "_lost_reason",
+        "_on_end",
         "_other",
         "_receiver",
         "_runner",
@@ -47,17 +47,17 @@ class MemoryLink:
         self._inbox: deque[bytes] = deque()
         self._inbox_bytes = 0
         self._finishing = False
-        self._lost: str | None = None
+        self._lost_reason: str | None = None
         self._receiver: trio.lowlevel.Task | None = None
         self._drainer: trio.lowlevel.Task | None = None
         self._runner: trio.lowlevel.Task | None = None
         self._watcher: Callable[[bytes], bool] | None = None
-        self._ended: Callable[[BaseException | None], object] | None = None
+        self._on_end: Callable[[BaseException | None], object] | None = None
         self._is_taking = False
 
     @property
     def is_lost(self) -> bool:
-        return self._lost is not None
+        return self._lost_reason is not None
 
     @property
     def queued_bytes(self) -> int:
@@ -67,13 +67,15 @@ class MemoryLink:
     def send(self, data: bytes) -> bool:
         """Sends ``data``; never blocks. Returns False if the link is lost, and drops the data."""
         other = self._other
-        if self._lost is not None or self._finishing or other._lost is not None:
+        if self._lost_reason is not None or self._finishing or other._lost_reason is not None:
             return False
         other._inbox.append(data)
         other._inbox_bytes += len(data)
         if other._inbox_bytes > self.queue_bytes_max:
-            other._forget()
-            self._lose(f"the other end does not read: more than {self.queue_bytes_max} bytes wait to be sent")
+            other._clear_inbox()
+            self._mark_lost(
+                f"the other end does not read: more than {self.queue_bytes_max} bytes wait to be sent"
+            )
             return False
         other._wake_receiver()
         return True
@@ -83,56 +85,56 @@ class MemoryLink:
         closed."""
         if self._inbox:
             await trio.lowlevel.checkpoint()
-        while not self._inbox or self._lost is not None:
-            if self._lost is not None:
-                raise LinkLost(self._lost)
-            if self._other._lost is not None or self._other._finishing:
-                self._lose("the other end closed the connection")
+        while not self._inbox or self._lost_reason is not None:
+            if self._lost_reason is not None:
+                raise LinkLost(self._lost_reason)
+            if self._other._lost_reason is not None or self._other._finishing:
+                self._mark_lost("the other end closed the connection")
                 continue
             self._receiver = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(self._abort_receiver)
-        return self._take()
+        return self._pop_inbox()
 
     async def receive_into(self, take: Callable[[bytes], bool]) -> None:
         while take(await self.receive()):
             pass
 
-    def watch(self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]) -> bool:
+    def watch(self, take: Callable[[bytes], bool], on_end: Callable[[BaseException | None], object]) -> bool:
         """Passes incoming data to ``take``, like :meth:`receive_into` but without a task; see
         :class:`~quorate.router.links.link.ByteLink`. ``take`` runs before the other end's :meth:`send`
         returns, unless ``take`` itself has called that :meth:`send`.
         """
-        self._watcher, self._ended = take, ended
-        self._pass_on()
+        self._watcher, self._on_end = take, on_end
+        self._deliver_to_watcher()
         return True
 
-    def _pass_on(self) -> None:
+    def _deliver_to_watcher(self) -> None:
         """Passes the received data to the callback of :meth:`watch`, if there is one."""
         while self._watcher is not None and not self._is_taking:
-            if self._lost is None and not self._inbox:
-                if self._other._lost is None and not self._other._finishing:
+            if self._lost_reason is None and not self._inbox:
+                if self._other._lost_reason is None and not self._other._finishing:
                     return
-                self._lose("the other end closed the connection")
-            if self._lost is not None:
-                self._end_watch(LinkLost(self._lost))
+                self._mark_lost("the other end closed the connection")
+            if self._lost_reason is not None:
+                self._end_watch(LinkLost(self._lost_reason))
                 return
             self._is_taking = True
             try:
-                goes_on = self._watcher(self._take())
+                wants_more = self._watcher(self._pop_inbox())
             except BaseException as error:
                 self._end_watch(error)
                 return
             finally:
                 self._is_taking = False
-            if not goes_on:
+            if not wants_more:
                 self._end_watch(None)
 
     def _end_watch(self, error: BaseException | None) -> None:
-        ended, self._watcher, self._ended = self._ended, None, None
-        if ended is not None:
-            ended(error)
+        on_end, self._watcher, self._on_end = self._on_end, None, None
+        if on_end is not None:
+            on_end(error)
 
-    def _take(self) -> bytes:
+    def _pop_inbox(self) -> bytes:
         """Removes and returns data from the front of the inbox. It joins no more chunks than one socket read
         would return, so that other tasks get a turn."""
         inbox = self._inbox
@@ -153,21 +155,21 @@ class MemoryLink:
     async def run(self) -> None:
         """Waits until the link is lost. Unlike a socket link, a memory link needs no task to move its
         data."""
-        while self._lost is None:
+        while self._lost_reason is None:
             if self._finishing and not self.queued_bytes:
-                self._lose("closed")
+                self._mark_lost("closed")
                 return
             self._runner = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(self._abort_runner)
 
-    async def drained(self) -> None:
+    async def wait_drained(self) -> None:
         """Waits until the other end has received everything or the link is lost. One task at a time may
         wait."""
-        while self._lost is None and self._other._lost is None and self.queued_bytes:
+        while self._lost_reason is None and self._other._lost_reason is None and self.queued_bytes:
             self._drainer = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(self._abort_drainer)
 
-    def finish(self) -> None:
+    def mark_restore_done(self) -> None:
         """Accepts no more data, and closes the connection once the other end has received everything, while
         :meth:`run` runs. Never blocks."""
         self._finishing = True
@@ -176,28 +178,28 @@ class MemoryLink:
 
     def close(self) -> None:
         """Closes the connection and wakes the tasks that wait at both ends. Never blocks."""
-        self._lose("closed")
+        self._mark_lost("closed")
 
     def fileno(self) -> int:
         return -1
 
-    def _lose(self, reason: str) -> None:
-        if self._lost is None:
-            self._lost = reason
-            self._forget()
+    def _mark_lost(self, reason: str) -> None:
+        if self._lost_reason is None:
+            self._lost_reason = reason
+            self._clear_inbox()
             for end in (self, self._other):
                 end._wake_receiver()
                 end._wake_drainer()
             self._wake_runner()
 
-    def _forget(self) -> None:
+    def _clear_inbox(self) -> None:
         self._inbox.clear()
         self._inbox_bytes = 0
 
     # --- Waiting tasks --------------------------------------------------------------------------------
 
     def _wake_receiver(self) -> None:
-        self._pass_on()
+        self._deliver_to_watcher()
         if self._receiver is not None:
             task, self._receiver = self._receiver, None
             trio.lowlevel.reschedule(task)

@@ -46,14 +46,18 @@ class TlsTransfer:
 
     def wait_readable(self, descriptor: int, /) -> Coroutine[Any, Any, None]:
         # Clients call this for every packet, so it returns the inner coroutine to save the cost of a wrapper.
-        return self._let_others_run() if self._records.has_early else self._transfer.wait_readable(descriptor)
+        return (
+            self._let_others_run()
+            if self._records.has_early_data
+            else self._transfer.wait_readable(descriptor)
+        )
 
     @staticmethod
     async def _let_others_run() -> None:
         await trio.lowlevel.checkpoint()
 
 
-async def secure(
+async def handshake_tls(
     stream: Any,
     transfer: Transfer,
     credentials: Credentials,
@@ -94,7 +98,7 @@ async def dial_secured(
     if credentials is None:
         return stream, transfer
     try:
-        return stream, await secure(stream, transfer, credentials, host)
+        return stream, await handshake_tls(stream, transfer, credentials, host)
     except BaseException as error:
         stream.socket.close()
         if not (isinstance(error, NotTls) and credentials.allows_plaintext):
@@ -119,25 +123,25 @@ async def accept_secured(
     arguments. If the connection is refused or lost, closes it and raises ``OSError``."""
     try:
         with trio.move_on_after(limit_s):
-            first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
-            if first != _HANDSHAKE_RECORD:
-                if not first or credentials.allows_plaintext:
+            first_byte = await stream.socket.recv(1, trio.socket.MSG_PEEK)
+            if first_byte != _HANDSHAKE_RECORD:
+                if not first_byte or credentials.allows_plaintext:
                     return transfer  # If the stream has ended, the link notices that at its first read.
                 await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
                 raise NotTls("it does not use TLS")
-            secured = await secure(
+            tls_transfer = await handshake_tls(
                 stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
             )
-            objection = None if check is None else check(secured.session.certificate)
-            objection = secured.session.objection or objection
+            objection = None if check is None else check(tls_transfer.session.certificate)
+            objection = tls_transfer.session.objection or objection
             if objection:
-                await _send(secured, stream.socket.fileno(), refused(objection))
+                await _send(tls_transfer, stream.socket.fileno(), refused(objection))
                 raise TlsFailed(objection)
-            return secured
+            return tls_transfer
         raise TlsFailed(f"it sent no TLS handshake within {limit_s:g} s")
     except OSError:
         try:
-            await see_off(stream, transfer)
+            await drain_before_close(stream, transfer)
         finally:
             stream.socket.close()
         raise
@@ -146,15 +150,15 @@ async def accept_secured(
         raise
 
 
-async def see_off(stream: Any, transfer: Transfer) -> None:
+async def drain_before_close(stream: Any, transfer: Transfer) -> None:
     """Shuts down writing on a refused connection and discards its input, so that the other end can read the
     refusal. Closing a socket with unread input would make the system drop the data that we sent."""
     descriptor = stream.socket.fileno()
     with suppress(OSError, trio.ClosedResourceError), trio.move_on_after(LINGER_S):
         stream.socket.shutdown(trio.socket.SHUT_WR)
-        received = 0
-        while received < HANDSHAKE_BYTES_MAX and (data := await _receive(transfer, descriptor)):
-            received += len(data)
+        received_bytes = 0
+        while received_bytes < HANDSHAKE_BYTES_MAX and (data := await _receive(transfer, descriptor)):
+            received_bytes += len(data)
 
 
 async def _receive(transfer: Transfer, descriptor: int) -> bytes:

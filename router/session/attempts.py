@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation, OutcomeUnknown, Overloaded, SessionLost
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.wire.attempt_records import Share, attempt_id
+from quorate.primitives.wire.attempt_records import SlotSteps, attempt_id
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId, Revision, SlotId
 from quorate.primitives.wire.records import Answer, SessionOp, Type
@@ -28,7 +28,7 @@ _DONE: Final = Answer(Code.OK, Revision(0), b"")
 CROWDED_MS: Final = 1000
 """How long a slot counts as crowded after a caller gave up waiting there. It is also the longest pause before
 a new attempt in such a slot."""
-PATIENCE_MS: Final = 1000
+PREPARE_WAIT_MAX_MS: Final = 1000
 """How long an attempt that holds reservations waits for its next PREPARE. This time plus the leader's
 ``STALE_US`` stays below ``DEADLINE_MS``, after which the reservations expire."""
 
@@ -74,21 +74,21 @@ class CrowdedSlots:
         self._waits: Final[dict[int, tuple[int, int]]] = {}
         """By slot: the start and end times of the longest recent wait that a caller gave up."""
 
-    def _waited_ms(self, now_ms: int, slot: int) -> int:
+    def _recent_wait_ms(self, now_ms: int, slot: int) -> int:
         since_ms, until_ms = self._waits.get(slot, (0, 0))
         return until_ms - since_ms if now_ms < until_ms + CROWDED_MS else 0
 
     def note(self, slot: int, since_ms: int, now_ms: int) -> None:
         """Records that a caller gave up waiting in ``slot``, unless a longer recent wait is already recorded.
         Otherwise the timeouts that the pauses cause could prolong the pauses."""
-        if now_ms - since_ms >= self._waited_ms(now_ms, slot):
+        if now_ms - since_ms >= self._recent_wait_ms(now_ms, slot):
             self._waits[slot] = since_ms, now_ms
 
-    def pause_ms(self, now_ms: int, shares: list[Share]) -> int:
+    def max_pause_ms(self, now_ms: int, shares: list[SlotSteps]) -> int:
         """Returns the upper bound of the random pause before a new attempt on the slots of ``shares``."""
         if not self._waits or not shares:
             return 0
-        return min(max([self._waited_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
+        return min(max([self._recent_wait_ms(now_ms, share.slot) for share in shares]), CROWDED_MS)
 
 
 class Coordinator:
@@ -97,19 +97,19 @@ class Coordinator:
     outcome."""
 
     __slots__ = (
+        "_cleanup_call",
         "_commands",
         "_dispatcher",
-        "_ending",
         "_error",
         "_finishing",
         "_outcome",
+        "_pending_withdrawals",
         "_sent_ms",
         "_shares",
         "_state",
         "_ticket",
         "_waits",
         "_withdraw",
-        "_withdrawals",
         "answers",
         "call",
     )
@@ -118,7 +118,7 @@ class Coordinator:
         self,
         dispatcher: Dispatcher,
         waits: GroupWaits,
-        shares: list[Share],
+        shares: list[SlotSteps],
         withdraw: Callable[[Call], Call | None],
     ) -> None:
         self._dispatcher: Final = dispatcher
@@ -137,8 +137,8 @@ class Coordinator:
         """When the last command in ``_commands`` was started."""
         self._finishing: Final[dict[Call, int]] = {}
         """The FINISHes in progress, each with the index of its share."""
-        self._withdrawals = 0
-        self._ending: Call | None = None
+        self._pending_withdrawals = 0
+        self._cleanup_call: Call | None = None
         """After a cancellation: a call that finishes once the attempt has released all its reservations and
         grants."""
         self._error: Exception | None = None
@@ -167,20 +167,20 @@ class Coordinator:
         self._ticket = [number, dispatcher.context.epoch(slot), dispatcher.group(group).seen or 1]
         self._send_next(now_ms)
 
-    def _new_call(self, kind: int, op: int, at: int, args: list[Any], body: bytes) -> Call:
+    def _new_call(self, kind: int, op: int, index: int, args: list[Any], body: bytes) -> Call:
         call = Call(kind, Type.CATALOG, op, pack(args), body)
-        call.slot, call.owner = SlotId(self._shares[at].slot), self
+        call.slot, call.owner = SlotId(self._shares[index].slot), self
         return call
 
     def _send_next(self, now_ms: int) -> None:
-        shares, at = self._shares, len(self._commands)
-        decides = at == len(shares) - 1
-        slots = [share.slot for share in (shares[:-1] if decides else shares[-1:])]
-        op = CatalogOp.COMMIT if decides else CatalogOp.PREPARE
-        call = self._new_call(CallKind.COMMAND, op, at, self._ticket + slots, shares[at].body)
+        shares, index = self._shares, len(self._commands)
+        is_commit = index == len(shares) - 1
+        slots = [share.slot for share in (shares[:-1] if is_commit else shares[-1:])]
+        op = CatalogOp.COMMIT if is_commit else CatalogOp.PREPARE
+        call = self._new_call(CallKind.COMMAND, op, index, self._ticket + slots, shares[index].body)
         # FINISH replaces the stored answer of PREPARE, so the group must keep it.
-        call.deferred = call.is_kept = shares[at].grants or not decides
-        if decides:
+        call.deferred = call.is_kept = shares[index].grants or not is_commit
+        if is_commit:
             self._enter(State.COMMITTING)
         else:
             self._waits.prepares[call] = now_ms
@@ -188,14 +188,14 @@ class Coordinator:
         self._sent_ms = now_ms
         self._dispatcher.start(now_ms, call)
 
-    def _finish(self, now_ms: int, at: int) -> None:
+    def _send_finish(self, now_ms: int, index: int) -> None:
         if self._outcome is Outcome.UNKNOWN:
             raise InvariantViolation("a FINISH for an attempt whose outcome is unknown")
-        prepare = self._commands[at]
+        prepare = self._commands[index]
         attempt = attempt_id(self._dispatcher.context.session_id, self._ticket[0])
         args = [attempt, self._is_committed, prepare.incarnation, prepare.sequence]
-        call = self._new_call(CallKind.QUERY, CatalogOp.FINISH, at, args, b"")
-        self._finishing[call] = at
+        call = self._new_call(CallKind.QUERY, CatalogOp.FINISH, index, args, b"")
+        self._finishing[call] = index
         self._dispatcher.start(now_ms, call)
 
     def on_sending(self, now_ms: int, call: Call) -> None:
@@ -205,7 +205,7 @@ class Coordinator:
         Then every turn goes to an attempt that cannot commit, and the queue never gets shorter. A leader
         sends back each PREPARE that has waited too long, so every such PREPARE is resent, and checked here,
         before its turn."""
-        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PATIENCE_MS:
+        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PREPARE_WAIT_MAX_MS:
             call.refusal = call.refusal or _TRY_AGAIN
 
     # --- Answers ------------------------------------------------------------------------------------
@@ -214,18 +214,18 @@ class Coordinator:
         """Handles the outcome of one of the attempt's own calls."""
         call.owner = None
         if call.withdraws is not None:
-            self._withdrawals -= 1
+            self._pending_withdrawals -= 1
         elif call.kind == CallKind.QUERY:
-            self._finished(now_ms, call)
+            self._on_finish_reply(now_ms, call)
         else:
-            self._answered(now_ms, call)
+            self._on_command_reply(now_ms, call)
         if self._state is State.FINISHING and not self._finishing:
             self._end()
-        self._tell_ending()
+        self._finish_cleanup_call()
 
-    def _answered(self, now_ms: int, call: Call) -> None:
+    def _on_command_reply(self, now_ms: int, call: Call) -> None:
         self._waits.prepares.pop(call, None)
-        answer, at = call.answer, len(self.answers)
+        answer, index = call.answer, len(self.answers)
         is_ok = answer is not None and answer.code == Code.OK
         self.answers.append(answer or _TRY_AGAIN)
         if answer is None or answer.code != Code.WITHDRAWN:
@@ -233,43 +233,43 @@ class Coordinator:
         if self._state is State.COMMITTING:
             self._enter(State.FINISHING)
             if is_ok:
-                self._conclude(now_ms, Outcome.COMMITTED, at)
+                self._conclude(now_ms, Outcome.COMMITTED, index)
             elif not _may_have_applied(call):
-                self._conclude(now_ms, Outcome.ABORTED, at)
-        elif is_ok and self._ending is None:
+                self._conclude(now_ms, Outcome.ABORTED, index)
+        elif is_ok and self._cleanup_call is None:
             self._send_next(now_ms)
         else:
             if isinstance(call.error, (SessionLost, OutcomeUnknown)):  # Nothing is decided yet.
                 self._error = None
             self._enter(State.FINISHING)
-            self._conclude(now_ms, Outcome.ABORTED, at + 1 if _may_have_applied(call) else at)
+            self._conclude(now_ms, Outcome.ABORTED, index + 1 if _may_have_applied(call) else index)
 
-    def _conclude(self, now_ms: int, outcome: Outcome, prepared: int) -> None:
-        """Records the outcome, and sends it in a FINISH to the first ``prepared`` slots."""
+    def _conclude(self, now_ms: int, outcome: Outcome, prepared_count: int) -> None:
+        """Records the outcome, and sends it in a FINISH to the first ``prepared_count`` slots."""
         self._outcome = outcome
-        for at in range(prepared):
-            self._finish(now_ms, at)
+        for index in range(prepared_count):
+            self._send_finish(now_ms, index)
 
-    def _finished(self, now_ms: int, call: Call) -> None:
-        at = self._finishing.pop(call)
+    def _on_finish_reply(self, now_ms: int, call: Call) -> None:
+        index = self._finishing.pop(call)
         if isinstance(call.error, Overloaded):
-            self._finish(now_ms, at)
+            self._send_finish(now_ms, index)
         elif self._is_committed and call.error is not None:
             self._error = call.error
         elif self._is_committed and call.answer is not None:
-            self.answers[at] = call.answer
+            self.answers[index] = call.answer
 
     def _end(self) -> None:
         self._enter(State.DONE)
-        if self._is_committed and self._error is None and self._ending is None:
-            for at, call in enumerate(self._commands):
-                if not self._shares[at].grants:
-                    self._collect(call)
+        if self._is_committed and self._error is None and self._cleanup_call is None:
+            for index, call in enumerate(self._commands):
+                if not self._shares[index].grants:
+                    self._acknowledge_answer(call)
         elif self._is_committed or (self.has_begun_commit and self._commands[-1].answer is None):
-            self._give_back()
+            self._withdraw_grants()
         else:
             for call in self._commands:
-                self._collect(call)
+                self._acknowledge_answer(call)
         self._dispatcher.context.finish(self.call, _DONE, self._error)
 
     # --- Grants and cancellation --------------------------------------------------------------------
@@ -279,7 +279,7 @@ class Coordinator:
         """The commands whose grants the caller is about to get."""
         return [call for call in self._commands if call.is_kept] if self._is_committed else []
 
-    def _collect(self, call: Call) -> None:
+    def _acknowledge_answer(self, call: Call) -> None:
         group = self._dispatcher.groups.get(GroupId(call.group))
         if call.is_kept and group is not None:
             group.collect(call)
@@ -289,38 +289,38 @@ class Coordinator:
         if self._state is State.DONE:
             self.call.attempt = None
             for call in self._commands:
-                self._collect(call)
+                self._acknowledge_answer(call)
 
-    def _give_back(self) -> None:
+    def _withdraw_grants(self) -> None:
         """Withdraws each command that may have acquired a grant. A group applies a withdrawal only after
         FINISH, so the attempt's outcome need not be known."""
-        for at, call in enumerate(self._commands):
-            withdrawal = self._withdraw(call) if call.is_kept and self._shares[at].grants else None
+        for index, call in enumerate(self._commands):
+            withdrawal = self._withdraw(call) if call.is_kept and self._shares[index].grants else None
             if withdrawal is not None and not withdrawal.done:
                 withdrawal.owner = self
-                self._withdrawals += 1
-            self._collect(call)
+                self._pending_withdrawals += 1
+            self._acknowledge_answer(call)
 
     def withdraw(self) -> Call:
         """Releases the attempt's grants, now or when the attempt ends, because no caller will receive them.
         Returns a call that finishes once they are released. Safe to call more than once."""
-        ending = self._ending
-        if ending is None:
-            ending = self._ending = self._dispatcher.count(_no_op())
+        cleanup_call = self._cleanup_call
+        if cleanup_call is None:
+            cleanup_call = self._cleanup_call = self._dispatcher.count(_new_no_op())
             if self._state is State.DONE:
-                self._give_back()
-                self._tell_ending()
-        return ending
+                self._withdraw_grants()
+                self._finish_cleanup_call()
+        return cleanup_call
 
     def cancel(self, now_ms: int, crowded: CrowdedSlots) -> Call:
         """Aborts the attempt unless it is committed, and releases its grants. Returns a call that finishes
         once they are released."""
         if self._state is State.PREPARING or self._state is State.COMMITTING:
             crowded.note(self._commands[-1].slot, self._sent_ms, now_ms)
-            self._call_off(now_ms, self._commands[-1])
+            self._abort_command(now_ms, self._commands[-1])
         return self.withdraw()
 
-    def _call_off(self, now_ms: int, call: Call) -> None:
+    def _abort_command(self, now_ms: int, call: Call) -> None:
         if self._state is State.PREPARING:
             self._waits.give_up(now_ms, call)
             self._conclude(now_ms, Outcome.ABORTED, len(self.answers))
@@ -334,13 +334,13 @@ class Coordinator:
         # A deferred command may wait at the leader. Send a no-op after it, because only an overdue plain
         # command triggers a retry.
         if call.deferred:
-            follower = _no_op()
-            follower.slot = call.slot
-            self._dispatcher.start(now_ms, follower)
+            no_op = _new_no_op()
+            no_op.slot = call.slot
+            self._dispatcher.start(now_ms, no_op)
 
-    def _tell_ending(self) -> None:
-        if self._ending is not None and self._state is State.DONE and not self._withdrawals:
-            self._dispatcher.context.finish(self._ending, _DONE)
+    def _finish_cleanup_call(self) -> None:
+        if self._cleanup_call is not None and self._state is State.DONE and not self._pending_withdrawals:
+            self._dispatcher.context.finish(self._cleanup_call, _DONE)
 
 
 def restart_attempts(dispatcher: Dispatcher) -> None:
@@ -353,7 +353,7 @@ def restart_attempts(dispatcher: Dispatcher) -> None:
             dispatcher.context.finish(call, _TRY_AGAIN)
 
 
-def _no_op() -> Call:
+def _new_no_op() -> Call:
     call = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
     call.carry_on = True
     return call

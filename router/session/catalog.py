@@ -30,7 +30,7 @@ class CatalogRequests:
         """Starts deleting a primitive, and completes that even if the caller gives up. The answer comes when
         the deletion is done: ``OK``, or the code ``CONDITION`` (nothing changed) if the primitive does not
         exist or another call deletes it."""
-        call = self._made(CallKind.COMMAND, CatalogOp.DELETE, [ref.namespace, ref.name, ref.type], token)
+        call = self._new_call(CallKind.COMMAND, CatalogOp.DELETE, [ref.namespace, ref.name, ref.type], token)
         call.name = (ref.namespace, ref.name)
         call.deferred = call.carry_on = True
         return self._dispatcher.start(now_ms, call)
@@ -46,7 +46,9 @@ class CatalogRequests:
         call.slot, call.deferred, call.is_alone, call.token = SlotId(slot), grants, True, token
         return self._dispatcher.start(now_ms, self._dispatcher.admit(call))
 
-    def of_holder(self, now_ms: int, op: int, slot: int, primitive: PrimitiveId, partition: int) -> Call:
+    def start_holder_command(
+        self, now_ms: int, op: int, slot: int, primitive: PrimitiveId, partition: int
+    ) -> Call:
         """Starts a command about the deletion of a partition in which the client holds grants.
 
         ``op`` is ``SessionOp.ATTEND``, which waits until a deletion begins, or ``LET_GO``, which releases the
@@ -64,11 +66,11 @@ class CatalogRequests:
         ``Found``), or has the code ``CONDITION`` if the name does not exist. With ``settings``, the
         description has the values that ``configure`` has set instead of the configuration at creation."""
         args: list[Any] = [namespace, name, True] if settings else [namespace, name]
-        call = self._made(CallKind.QUERY, CatalogOp.LOOKUP, args, token)
+        call = self._new_call(CallKind.QUERY, CatalogOp.LOOKUP, args, token)
         call.name = (namespace, name)
         return self._dispatcher.start(now_ms, call)
 
-    def names(
+    def list_names(
         self,
         now_ms: int,
         group: GroupId,
@@ -83,14 +85,14 @@ class CatalogRequests:
         ``CatalogOp.LIST``. The page has names that begin with ``prefix`` and sort after ``after``. ``type``
         selects one type of primitive, or all types if it is 0. The shard map must be known."""
         args = [namespace, prefix, after, PAGE_NAMES, type]
-        call = self._made(CallKind.QUERY, CatalogOp.LIST, args, token)
+        call = self._new_call(CallKind.QUERY, CatalogOp.LIST, args, token)
         call.slot, call.group = GROUP_SLOT, group
         return self._dispatcher.start(now_ms, call)
 
     def probe(self, now_ms: int, slot: int) -> Call:
         """Starts a query that only a leader of the slot's group answers, and only with a quorum. The query
         looks up an id that no primitive has, so it needs no permission."""
-        call = self._made(CallKind.QUERY, CatalogOp.LOOKUP_ID, [INT_MAX], None)
+        call = self._new_call(CallKind.QUERY, CatalogOp.LOOKUP_ID, [INT_MAX], None)
         call.slot = SlotId(slot)
         return self._dispatcher.start(now_ms, call)
 
@@ -105,7 +107,7 @@ class CatalogRequests:
         self._dispatcher.resolver.forget_name((ref.namespace, ref.name))
         ref.primitive = ref.spread = None
 
-    def _made(self, kind: int, op: int, args: list[Any], token: Any) -> Call:
+    def _new_call(self, kind: int, op: int, args: list[Any], token: Any) -> Call:
         call = Call(kind, Type.CATALOG, op, pack(args), b"")
         call.token = token
         return call

@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.primitives.errors import AWAITS_TOKEN, OutcomeUnknown, PermissionDenied, QuorateError, Retry
 
-CHANGE_MS: Final = 3000
+CREDENTIAL_WAIT_MS: Final = 3000
 """How long a previously accepted client waits for a valid token or certificate to appear in its files. Nodes
 close open connections within 5 s after a permission is revoked."""
 
@@ -37,7 +37,7 @@ def unknown_outcome(reason: object, *, is_denial: bool) -> QuorateError:
 class Denials:
     """Tracks how long the cluster has been refusing a client's token or certificate."""
 
-    __slots__ = ("_files", "_has_token", "_since_ms", "_was_served", "lasting")
+    __slots__ = ("_files", "_has_token", "_since_ms", "_was_served", "lasting_reason")
 
     def __init__(self, files: str, has_token: bool = False) -> None:
         """``files`` names the files with the client's token or certificate, for error messages. It is empty
@@ -47,17 +47,17 @@ class Denials:
         self._since_ms: int | None = None
         """When the cluster began to refuse the client; None while it accepts the client."""
         self._was_served = False
-        self.lasting = ""
+        self.lasting_reason = ""
         """The error text with which calls fail until the token file holds a valid token; empty while the
         client is accepted."""
 
-    def served(self) -> None:
+    def on_accepted(self) -> None:
         """Records that a node has accepted the client's credentials, which ends the current period of
         refusals."""
         self._was_served = True
-        self._since_ms, self.lasting = None, ""
+        self._since_ms, self.lasting_reason = None, ""
 
-    def judge(self, now_ms: int, denial: PermissionDenied) -> PermissionDenied | None:
+    def on_denial(self, now_ms: int, denial: PermissionDenied) -> PermissionDenied | None:
         """Decides what to do after a denial has left the client without any connection. Returns the error
         with which to fail all calls, or None if the client should try again."""
         if not self._files or isinstance(denial, FinalDenial):
@@ -66,9 +66,11 @@ class Denials:
             return PermissionDenied(f"{denial} (read from {self._files})")
         if self._since_ms is None:
             self._since_ms = now_ms
-        if now_ms < self._since_ms + CHANGE_MS:
+        if now_ms < self._since_ms + CREDENTIAL_WAIT_MS:
             return None
-        text = f"{denial} (read from {self._files}, which had nothing valid for {CHANGE_MS // 1000} s)"
+        text = (
+            f"{denial} (read from {self._files}, which had nothing valid for {CREDENTIAL_WAIT_MS // 1000} s)"
+        )
         if self._has_token:
-            text = self.lasting = text + AWAITS_TOKEN
+            text = self.lasting_reason = text + AWAITS_TOKEN
         return PermissionDenied(text)

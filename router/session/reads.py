@@ -20,12 +20,12 @@ from quorate.router.session.delivery.groups import GroupSession
 from quorate.router.session.network.connections import Connections, Outgoing
 from quorate.router.session.network.routes import NodeLink, replica_nodes
 
-PATIENCE_MS: Final = 1000
+REPLICA_TIMEOUT_MS: Final = 1000
 """The client gives up on a replica that has not answered for this long. A node that cannot serve a query
 refuses it sooner."""
-DIAL_MS: Final = 300
+DIAL_WAIT_MS: Final = 300
 """A query waits this long for a connection to a replica."""
-ROOM_MS: Final = 20
+ROOM_RETRY_MS: Final = 20
 """Queries that wait for room on a connection are tried again at every poll, and at least this often."""
 MISROUTED: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
 
@@ -34,38 +34,40 @@ class GroupReads:
     """The client's waiting and unanswered queries to one group that any replica may answer, not only the
     leader."""
 
-    __slots__ = ("_context", "_encoder", "asked", "group", "session", "waiting")
+    __slots__ = ("_context", "_encoder", "group", "in_flight", "session", "waiting")
 
     def __init__(self, session: GroupSession, context: SessionContext) -> None:
         self.session: Final = session
         self.group: Final = session.group
         self.waiting: Final = CallQueue()
-        self.asked: dict[Call, int] = {}
+        self.in_flight: dict[Call, int] = {}
         """Queries sent and not answered, in order, with the time of sending."""
         self._context: Final = context
         self._encoder: Final = QueryEncoder()
 
     @property
     def is_idle(self) -> bool:
-        return not self.asked and not len(self.waiting)
+        return not self.in_flight and not len(self.waiting)
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
-        seen = self.session.seen
+        seen_revision = self.session.seen
         while outgoing.has_room and (call := self.waiting.pop()) is not None:
             call.sends += 1
-            wanted = _replica_read(call)
-            wanted.min_revision = max(seen, wanted.bound) if call.read == Read.CAUSAL else seen
-            bound = wanted.bound if call.read == Read.STALE else wanted.min_revision
-            self.asked[call] = now_ms
+            replica_read = _replica_read(call)
+            replica_read.min_revision = (
+                max(seen_revision, replica_read.bound) if call.read == Read.CAUSAL else seen_revision
+            )
+            bound = replica_read.bound if call.read == Read.STALE else replica_read.min_revision
+            self.in_flight[call] = now_ms
             record = self._encoder.encode(call, self._context.epoch(call.slot), bound)
             outgoing.add(self.group, call, record)
         return outgoing.has_room
 
     def requeue(self, link: NodeLink) -> None:
         """Queues the queries of a lost connection again."""
-        for call in [call for call in reversed(self.asked) if call.link is link]:
+        for call in [call for call in reversed(self.in_flight) if call.link is link]:
             call.forget_request()
-            del self.asked[call]
+            del self.in_flight[call]
             self.waiting.push_front(call)
 
 
@@ -94,12 +96,12 @@ class ReplicaReads:
         call.forget_request()
         reads = self._groups.get(GroupId(call.group))
         if reads is not None:
-            reads.asked.pop(call, None)
+            reads.in_flight.pop(call, None)
 
     def send(self, now_ms: int) -> list[Call]:
         """Sends waiting queries to replicas, as far as connections have room. Returns the queries for which
         no replica is reachable, to be routed to the leader."""
-        given_up: list[Call] = []
+        leader_calls: list[Call] = []
         for group_id, reads in list(self._groups.items()):
             if reads.is_idle:
                 del self._groups[group_id]
@@ -107,15 +109,15 @@ class ReplicaReads:
                 link = self._pick(now_ms, group_id)
                 if link is not None:
                     if not self._connections.fill(now_ms, reads, link):
-                        self._connections.wake_by(now_ms, now_ms + ROOM_MS)
+                        self._connections.wake_by(now_ms, now_ms + ROOM_RETRY_MS)
                 elif not self._should_await_replica(now_ms, group_id, reads):
-                    given_up += reads.waiting.drain()
-            for sent_ms in reads.asked.values():
+                    leader_calls += reads.waiting.drain()
+            for sent_ms in reads.in_flight.values():
                 # `tick` leaves an overdue query here only if its answer is held back for a watch.
-                if now_ms < sent_ms + PATIENCE_MS:
-                    self._connections.wake_by(now_ms, sent_ms + PATIENCE_MS)
+                if now_ms < sent_ms + REPLICA_TIMEOUT_MS:
+                    self._connections.wake_by(now_ms, sent_ms + REPLICA_TIMEOUT_MS)
                     break
-        return _linearizable(given_up)
+        return _make_linearizable(leader_calls)
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Returns a usable connection to a node with a replica of the group, or None. Each client tries the
@@ -126,7 +128,7 @@ class ReplicaReads:
             if self._avoided.get((group, node), 0) > now_ms:
                 continue
             link = routes.nodes.get(node)
-            if link is not None and link.is_fit:
+            if link is not None and link.is_healthy:
                 return link
             self._connections.dial_node(now_ms, node)
         return None
@@ -137,12 +139,12 @@ class ReplicaReads:
 
     def _should_await_replica(self, now_ms: int, group: GroupId, reads: GroupReads) -> bool:
         """Whether queries for which no replica is connected should keep waiting for a connection, instead of
-        going to the leader. They wait for up to ``DIAL_MS`` unless all replicas have failed recently, and
-        without a limit while no node at all is connected."""
-        first = reads.waiting.first()
-        if first is None or not self._connections.routes.nodes:
+        going to the leader. They wait for up to ``DIAL_WAIT_MS`` unless all replicas have failed recently,
+        and without a limit while no node at all is connected."""
+        first_call = reads.waiting.first()
+        if first_call is None or not self._connections.routes.nodes:
             return True
-        until_ms = _replica_read(first).begun_ms + DIAL_MS
+        until_ms = _replica_read(first_call).begun_ms + DIAL_WAIT_MS
         if now_ms >= until_ms or self._is_avoided_everywhere(now_ms, group):
             return False
         self._connections.wake_by(now_ms, until_ms)
@@ -160,18 +162,18 @@ class ReplicaReads:
 
     # --- Events -------------------------------------------------------------------------------------
 
-    def answered(self, now_ms: int, link: NodeLink, call: Call, answer: Answer) -> list[Call]:
+    def on_answer(self, now_ms: int, link: NodeLink, call: Call, answer: Answer) -> list[Call]:
         """Handles a replica's answer to a query. Returns ``[call]`` if the leader must be asked instead, and
         an empty list if the call is finished."""
         reads, code = self._groups.get(GroupId(call.group)), answer.code
         if reads is not None:
-            reads.asked.pop(call, None)
+            reads.in_flight.pop(call, None)
         if code in MISROUTED:
             self._avoid(now_ms, GroupId(call.group), link.node_id)
             if code == Code.NOT_LEADER and len(answer.result) == 4:
                 self._connections.routes.leaders[GroupId(call.group)] = NodeId(U32.unpack(answer.result)[0])
             elif code == Code.WRONG_SLOT:
-                self._connections.ask_map(now_ms, link)
+                self._connections.request_map_once(now_ms, link)
         elif code <= Code.CONDITION:
             if answer.revision >= _replica_read(call).min_revision:
                 self._context.finish(call, answer)
@@ -181,44 +183,44 @@ class ReplicaReads:
             return []
         # The replica's data is too old, or it does not know the primitive, or it refused the query: ask the
         # leader.
-        return _linearizable([call])
+        return _make_linearizable([call])
 
-    def dropped(self, link: NodeLink) -> None:
+    def on_link_dropped(self, link: NodeLink) -> None:
         for reads in self._groups.values():
             reads.requeue(link)
 
-    def moved(self, slots: frozenset[int]) -> list[Call]:
+    def take_moved(self, slots: frozenset[int]) -> list[Call]:
         """Returns the queries of slots that moved to other groups, to be routed again with their consistency
         level unchanged."""
-        moved: list[Call] = []
+        moved_calls: list[Call] = []
         for reads in self._groups.values():
             for call in reads.waiting.drain():
                 if call.slot in slots:
-                    moved.append(call)
+                    moved_calls.append(call)
                 else:
                     reads.waiting.push(call)
-            for call in [call for call in reads.asked if call.slot in slots]:
+            for call in [call for call in reads.in_flight if call.slot in slots]:
                 self.cancel(call)
-                moved.append(call)
-        return moved
+                moved_calls.append(call)
+        return moved_calls
 
     def reset_timeouts(self, now_ms: int) -> None:
         for reads in self._groups.values():
-            reads.asked = dict.fromkeys(reads.asked, now_ms)
+            reads.in_flight = dict.fromkeys(reads.in_flight, now_ms)
 
     def tick(self, now_ms: int) -> list[Call]:
         """Gives up on replicas whose answers are overdue. Returns their queries, to be routed to the
         leader."""
-        given_up: list[Call] = []
+        leader_calls: list[Call] = []
         for group_id, reads in self._groups.items():
-            for call, sent_ms in list(reads.asked.items()):
-                if now_ms < sent_ms + PATIENCE_MS:
+            for call, sent_ms in list(reads.in_flight.items()):
+                if now_ms < sent_ms + REPLICA_TIMEOUT_MS:
                     break
                 if call.link is not None:  # Otherwise it is answered, and the answer is held back.
                     self._avoid(now_ms, group_id, call.link.node_id)
                     self.cancel(call)
-                    given_up.append(call)
-        return _linearizable(given_up)
+                    leader_calls.append(call)
+        return _make_linearizable(leader_calls)
 
 
 def _replica_read(call: Call) -> ReplicaRead:
@@ -227,7 +229,7 @@ def _replica_read(call: Call) -> ReplicaRead:
     return call.replica_read
 
 
-def _linearizable(calls: list[Call]) -> list[Call]:
+def _make_linearizable(calls: list[Call]) -> list[Call]:
     for call in calls:
         call.read = Read.LINEARIZABLE
     return calls

@@ -9,12 +9,12 @@ from quorate.router.session.calls import Call
 
 WARN_MS: Final = 5000
 """A wait is logged once it has lasted this long, which is longer than an election takes."""
-AGAIN_MS: Final = 60_000
+WARN_REPEAT_MS: Final = 60_000
 """Time between two warnings about the same wait."""
-OVER_MS: Final = 3000
+WAIT_EXPIRY_MS: Final = 3000
 """A wait counts as over once no node has refused a call for this long. Waiting calls retry more often than
 that."""
-NAMED_MAX: Final = 5
+REASONS_SHOWN_MAX: Final = 5
 RESERVED_MS: Final = 1000
 """If a group has a leader and a PREPARE has waited this long, another transaction must have reserved its
 data."""
@@ -41,7 +41,7 @@ class GroupWaits:
         self.warnings: list[str] = []
         """The lines that the driver has to log."""
 
-    def note(self, now_ms: int, reason: str, lasts_ms: int = OVER_MS) -> None:
+    def note(self, now_ms: int, reason: str, lasts_ms: int = WAIT_EXPIRY_MS) -> None:
         """Records that calls wait for ``reason``. The wait expires after ``lasts_ms`` unless it is recorded
         again."""
         wait = self.by_reason.get(reason)
@@ -50,50 +50,50 @@ class GroupWaits:
             wait = self.by_reason[reason] = _Wait(now_ms + WARN_MS)
         wait.until_ms = now_ms + lasts_ms
         if now_ms >= wait.warn_ms:
-            wait.warn_ms = now_ms + AGAIN_MS
-            self.warnings.append(_text(reason))
+            wait.warn_ms = now_ms + WARN_REPEAT_MS
+            self.warnings.append(_format_warning(reason))
 
-    def served(self, now_ms: int, group: int) -> None:
+    def on_served(self, now_ms: int, group: int) -> None:
         """Records that the leader of ``group`` has served a call."""
-        self.by_reason.pop(without_leader(group), None)
+        self.by_reason.pop(no_leader_reason(group), None)
         self._drop_ended(now_ms)
 
     def give_up(self, now_ms: int, prepare: Call) -> None:
         """Stops tracking a PREPARE whose caller has given up. Records the reason for its wait first, because
         the caller's timeout error may still report it."""
-        for reason in self._list_reserved(now_ms, self.by_reason):
+        for reason in self._reservation_reasons(now_ms, self.by_reason):
             self.note(now_ms, reason)
         self.prepares.pop(prepare, None)
 
-    def _list_reserved(self, now_ms: int, known: Container[str]) -> set[str]:
+    def _reservation_reasons(self, now_ms: int, known_reasons: Container[str]) -> set[str]:
         return {
             f"a transaction across groups has reserved their data in group {call.group}"
             for call, since_ms in self.prepares.copy().items()
-            if now_ms - since_ms >= RESERVED_MS and without_leader(call.group) not in known
+            if now_ms - since_ms >= RESERVED_MS and no_leader_reason(call.group) not in known_reasons
         }
 
     def _drop_ended(self, now_ms: int) -> None:
         for reason in [reason for reason, wait in self.by_reason.items() if now_ms >= wait.until_ms]:
             del self.by_reason[reason]
 
-    def reasons(self, now_ms: int) -> str:
+    def format_reasons(self, now_ms: int) -> str:
         """Returns the current reasons for which calls wait, as one phrase; empty if there are none. Safe from
         any thread."""
-        found = {reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms}
-        reasons = sorted(found | self._list_reserved(now_ms, found))
-        more = [f"{len(reasons) - NAMED_MAX} more"] if len(reasons) > NAMED_MAX else []
-        return ", and ".join(reasons[:NAMED_MAX] + more)
+        active_reasons = {reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms}
+        reasons = sorted(active_reasons | self._reservation_reasons(now_ms, active_reasons))
+        more = [f"{len(reasons) - REASONS_SHOWN_MAX} more"] if len(reasons) > REASONS_SHOWN_MAX else []
+        return ", and ".join(reasons[:REASONS_SHOWN_MAX] + more)
 
     def describe(self, now_ms: int) -> str:
         """Returns a sentence that says why calls wait and what to check; empty if no call waits."""
-        reasons = self.reasons(now_ms)
-        return _text(reasons) if reasons else ""
+        reasons = self.format_reasons(now_ms)
+        return _format_warning(reasons) if reasons else ""
 
 
-def without_leader(group: int) -> str:
+def no_leader_reason(group: int) -> str:
     """Returns the wait reason which says that no leader of ``group`` answers."""
     return f"no leader of group {group} answers"
 
 
-def _text(reasons: str) -> str:
+def _format_warning(reasons: str) -> str:
     return f"calls wait because {reasons}: see `quorate status`"

@@ -6,7 +6,7 @@ import errno
 from typing import Final
 
 CLOSED_EARLY: Final = "it closed the connection during the TLS handshake"
-IS_PLAIN: Final = (
+NO_TLS_TEXT: Final = (
     "it does not use TLS; connect without TLS, or start the node with --tls-cert, --tls-key and --tls-ca"
 )
 

@@ -14,13 +14,13 @@ from typing import Any, Final
 from quorate.primitives.public import publish
 from quorate.primitives.runtime.tls_objects import verified_chain
 from quorate.router.small_files import read_small
-from quorate.router.tls.pem import certificates_in, fault_of_certificate, fault_of_key
-from quorate.router.tls.revoked import Revoked, is_listed, joined, read_revoked
+from quorate.router.tls.pem import diagnose_certificate, diagnose_key, parse_certificates
+from quorate.router.tls.revoked import Revoked, is_listed, merge_revoked, read_revoked
 from quorate.router.tls.x509 import Certificate, Origin
 
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
 """The environment variables with the default files of a client."""
-_CIPHERS_OF_1_2: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
+_TLS_1_2_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """The ciphers with forward secrecy and authenticated encryption, as HTTP/2 demands."""
 
 Stamp = tuple[tuple[int, int, int], ...]
@@ -89,9 +89,9 @@ class Credentials:
         self._accepts_tokens: Final = accepts_tokens
         self._protocols: Final = tuple(protocols)
         self._etcd_accepts_tls_1_2: Final = etcd_accepts_tls_1_2
-        self._stamp: Stamp = _stamp(files)
+        self._stamp: Stamp = _read_stamp(files)
         """The inodes, modification times and sizes of the files that are in use."""
-        self._faulty: tuple[Stamp, bool] | None = None
+        self._failed_state: tuple[Stamp, bool] | None = None
         """The stamp of the files that last failed to load, and whether they could be opened. The flag is
         needed because ``chmod`` does not change the stamp."""
         self.fault = ""
@@ -110,48 +110,53 @@ class Credentials:
         new files are unusable, the previous certificates stay in use. This method then raises
         :class:`CertificateError` once, on the second call that finds the same files, because the first call
         may have run while they were being written."""
-        stamp = _stamp(self.files)
+        stamp = _read_stamp(self.files)
         if stamp == self._stamp:
-            self._faulty, self.fault = None, ""
+            self._failed_state, self.fault = None, ""
             return False
-        found = stamp, _can_be_opened(self.files)
-        if found == self._faulty and self.fault:
+        file_state = stamp, _can_be_opened(self.files)
+        if file_state == self._failed_state and self.fault:
             return False
         self.fault = ""
         try:
             # Revocations count even if the other files are refused.
-            self.revoked = joined(self.revoked, _load_revoked(self.files, waits=False))
+            self.revoked = merge_revoked(self.revoked, _load_revoked(self.files, waits=False))
             for path in (self.files.cert, self.files.key):
                 if path is not None:
                     # Reject pipes and devices here: OpenSSL would block on a pipe, and read a device forever.
                     read_file(os.fspath(path))
             contexts = self._load()
         except CertificateError as error:
-            if found == self._faulty:
+            if file_state == self._failed_state:
                 self.fault = str(error)
                 raise
-            self._faulty = found
+            self._failed_state = file_state
             return False
-        self._stamp, self._faulty = stamp, None
+        self._stamp, self._failed_state = stamp, None
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = contexts
         return True
 
     def _load(self) -> tuple[ssl.SSLContext, ssl.SSLContext, ssl.SSLContext, ssl.SSLContext]:
-        dialling, accepting = _context(self.files, is_server=False), _context(self.files, is_server=True)
-        for_clients = self._for_clients() if self._accepts_tokens or self._protocols else accepting
+        dialling, accepting = (
+            _new_context(self.files, is_server=False),
+            _new_context(self.files, is_server=True),
+        )
+        for_clients = (
+            self._new_client_facing_context() if self._accepts_tokens or self._protocols else accepting
+        )
         for_etcd = for_clients
         if self._etcd_accepts_tls_1_2:
-            for_etcd = self._for_clients()
+            for_etcd = self._new_client_facing_context()
             for_etcd.minimum_version = ssl.TLSVersion.TLSv1_2
-            for_etcd.set_ciphers(_CIPHERS_OF_1_2)
+            for_etcd.set_ciphers(_TLS_1_2_CIPHERS)
             for_etcd.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
         if self._check is not None:
             self._check(self.files)
         self.revoked = _load_revoked(self.files, waits=True)
         return dialling, accepting, for_clients, for_etcd
 
-    def _for_clients(self) -> ssl.SSLContext:
-        context = _context(self.files, is_server=True)
+    def _new_client_facing_context(self) -> ssl.SSLContext:
+        context = _new_context(self.files, is_server=True)
         if self._accepts_tokens:
             # A certificate that the client does present is still verified.
             context.verify_mode = ssl.CERT_OPTIONAL
@@ -159,7 +164,7 @@ class Credentials:
             context.set_alpn_protocols(self._protocols)
         return context
 
-    def shown(self, tls: Any) -> Certificate | None:
+    def read_peer_certificate(self, tls: Any) -> Certificate | None:
         """Returns the other end's certificate after the handshake of the ``ssl.SSLObject`` ``tls``; None if
         it presented none. Raises ValueError, with the remedy, if the certificate is unreadable or has
         expired."""
@@ -179,13 +184,13 @@ class Credentials:
 
     def _with_intermediates(self, certificate: Certificate, tls: Any) -> Certificate:
         issuer = certificate.issuer, certificate.issuer_key_id
-        known = self._intermediates.get(issuer, frozenset())
+        known_intermediates = self._intermediates.get(issuer, frozenset())
         if tls.session_reused:
-            certificate.intermediates = known
+            certificate.intermediates = known_intermediates
         else:
             certificate.intermediates = _intermediates_of(tls)
             if tls.version() == "TLSv1.2":
-                self._intermediates[issuer] = known | certificate.intermediates
+                self._intermediates[issuer] = known_intermediates | certificate.intermediates
         return certificate
 
     def is_revoked(self, certificate: Certificate) -> bool:
@@ -198,36 +203,36 @@ class Credentials:
 def _intermediates_of(tls: Any) -> frozenset[Origin]:
     """The intermediate CAs above the other end's certificate. Raises ValueError."""
     chain = [Certificate(encoded) for encoded in verified_chain(tls)]
-    found = {one.origin() for one in chain[1:-1]}
-    if chain[-1].names_as_issuer(chain[-1]):
-        return frozenset(found)
+    origins = {one.origin() for one in chain[1:-1]}
+    if chain[-1].is_issued_by(chain[-1]):
+        return frozenset(origins)
     # OpenSSL ends the chain at the first certificate that is in the CA file. That certificate's issuers may
     # be revoked, too.
     trusted = [Certificate(encoded) for encoded in tls.context.get_ca_certs(binary_form=True)]
     pending = [chain[-1]]
     while pending:
-        lower = pending.pop()
-        if not lower.names_as_issuer(lower):
-            found.add(lower.origin())
-            pending.extend([one for one in trusted if lower.names_as_issuer(one)])
+        certificate = pending.pop()
+        if not certificate.is_issued_by(certificate):
+            origins.add(certificate.origin())
+            pending.extend([one for one in trusted if certificate.is_issued_by(one)])
             trusted = [one for one in trusted if one not in pending]
-    return frozenset(found)
+    return frozenset(origins)
 
 
-def _stamp(files: Tls) -> Stamp:
-    found = []
+def _read_stamp(files: Tls) -> Stamp:
+    stamps = []
     for path in (files.ca, files.cert, files.key):
         try:
             status = None if path is None else os.stat(path)
         except OSError:
             status = None
         if status is None:
-            found.append((0, 0, 0))
+            stamps.append((0, 0, 0))
         elif stat.S_ISREG(status.st_mode):
-            found.append((status.st_ino, status.st_mtime_ns, status.st_size))
+            stamps.append((status.st_ino, status.st_mtime_ns, status.st_size))
         else:
-            found.append((status.st_ino, 0, 0))
-    return tuple(found)
+            stamps.append((status.st_ino, 0, 0))
+    return tuple(stamps)
 
 
 def _can_be_opened(files: Tls) -> bool:
@@ -240,7 +245,7 @@ def _can_be_opened(files: Tls) -> bool:
     return True
 
 
-def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
+def _new_context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
@@ -254,18 +259,20 @@ def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
         # other CAs sign.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if files.cert is not None:
-        _load_own(context, os.fspath(files.cert), None if files.key is None else os.fspath(files.key))
+        _load_cert_and_key(
+            context, os.fspath(files.cert), None if files.key is None else os.fspath(files.key)
+        )
     elif files.key is not None:
         raise CertificateError(f"the key {os.fspath(files.key)} needs its certificate as well")
     return context
 
 
 def _load_authorities(context: ssl.SSLContext, path: str) -> None:
-    found = read_certificates(path, waits=True)
-    if not found:
+    certificates = read_certificates(path, waits=True)
+    if not certificates:
         raise CertificateError(f"{path} has no certificate in PEM format; name the file of the CA, ca.crt")
     try:
-        context.load_verify_locations(cadata=b"".join(found))
+        context.load_verify_locations(cadata=b"".join(certificates))
     except ssl.SSLError as error:
         raise CertificateError(f"{path} is damaged ({reason_of(error)}); copy the CA's file again") from error
 
@@ -281,20 +288,20 @@ def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
         raise CertificateError(f"{path} cannot be used: {error}; copy the CA's file again") from error
 
 
-def _load_own(context: ssl.SSLContext, cert: str, key: str | None) -> None:
+def _load_cert_and_key(context: ssl.SSLContext, cert: str, key: str | None) -> None:
     try:
         # Without a password argument, OpenSSL would prompt at the terminal.
         context.load_cert_chain(cert, key, password="")
     except OSError as error:
-        holder = cert if key is None else key
-        fault = fault_of_certificate(cert, read_file(cert, waits=True))
-        fault = fault or fault_of_key(holder, read_file(holder, waits=True))
+        key_path = cert if key is None else key
+        fault = diagnose_certificate(cert, read_file(cert, waits=True))
+        fault = fault or diagnose_key(key_path, read_file(key_path, waits=True))
         if fault is None and reason_of(error) == "KEY_VALUES_MISMATCH":
             fault = (
-                f"the key {holder} does not fit the certificate {cert}; use two that were created together"
+                f"the key {key_path} does not fit the certificate {cert}; use two that were created together"
             )
         raise CertificateError(
-            fault or f"{cert} or {holder} is damaged ({reason_of(error)}); copy them again"
+            fault or f"{cert} or {key_path} is damaged ({reason_of(error)}); copy them again"
         ) from error
 
 
@@ -302,7 +309,7 @@ def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
     """The certificates in a file, in DER format. Raises :class:`CertificateError`. With ``waits``, the file
     may be a pipe."""
     try:
-        return certificates_in(read_file(path, waits=waits))
+        return parse_certificates(read_file(path, waits=waits))
     except CertificateError:
         raise
     except ValueError as error:
@@ -353,7 +360,7 @@ _WRONG_NAMES: Final = (62, 64)
 _WRONG_PURPOSE: Final = 26
 
 
-def explain(error: ssl.SSLError, host: str | None, *, has_ca: bool = True) -> str:
+def explain_tls_error(error: ssl.SSLError, host: str | None, *, has_ca: bool = True) -> str:
     """Describes a TLS failure, with the remedy. ``host`` is the host that was dialled, None for
     an incoming connection. ``has_ca``: whether a CA was named."""
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -380,8 +387,8 @@ def _explain_verification(code: object, message: object, host: str | None) -> st
     if code in _WRONG_NAMES:
         return f"its certificate does not name {host}; add it: `quorate cert node NAME --host {host}`"
     if code == _WRONG_PURPOSE:
-        wanted = "client's" if host is None else "node's"
-        return f"its certificate is not a {wanted}; create one with `quorate cert`"
+        expected_owner = "client's" if host is None else "node's"
+        return f"its certificate is not a {expected_owner}; create one with `quorate cert`"
     return f"its certificate is not valid: {message}"
 
 

@@ -19,7 +19,7 @@ CHUNK_BYTES: Final = 256 * 1024
 class TlsRecords:
     """Encrypts what a link writes, and decrypts what it reads."""
 
-    __slots__ = ("_early", "_length", "_read", "_rest", "_session", "_writev")
+    __slots__ = ("_early_data", "_plaintext_bytes", "_read", "_session", "_unsent", "_writev")
 
     def __init__(
         self,
@@ -31,40 +31,42 @@ class TlsRecords:
         self._session: Final = session
         self._writev: Final = writev
         self._read: Final = read
-        self._early = session.decrypt(b"")
-        self._rest: memoryview | None = None
+        self._early_data = session.decrypt(b"")
+        self._unsent: memoryview | None = None
         """Encrypted records that the socket has not accepted yet."""
-        self._length = 0
+        self._plaintext_bytes = 0
         """The size of the plaintext in the records that are being sent."""
 
     @property
-    def has_early(self) -> bool:
+    def has_early_data(self) -> bool:
         """Whether data has arrived with the end of the handshake and was not read yet."""
-        return bool(self._early)
+        return bool(self._early_data)
 
     def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
         """Encrypts and sends up to ``CHUNK_BYTES`` from the start of ``parts``. Returns the number of
         plaintext bytes sent."""
-        rest = self._rest
-        if rest is None:
+        unsent = self._unsent
+        if unsent is None:
             data = parts[0]
             if len(parts) > 1 or len(data) > CHUNK_BYTES:
-                data = _gather(parts)
-            self._length = len(data)
-            rest = memoryview(self._session.encrypt(data))
-            self._rest = rest  # Keep the records now, in case the write raises because the socket is full.
-        sent = self._writev(descriptor, [rest])
-        if sent < len(rest):
-            self._rest = rest[sent:]
+                data = _join_chunk(parts)
+            self._plaintext_bytes = len(data)
+            unsent = memoryview(self._session.encrypt(data))
+            self._unsent = (
+                unsent  # Keep the records now, in case the write raises because the socket is full.
+            )
+        sent = self._writev(descriptor, [unsent])
+        if sent < len(unsent):
+            self._unsent = unsent[sent:]
             raise BlockingIOError(errno.EAGAIN, "the socket takes no more now")
-        self._rest = None
-        return self._length
+        self._unsent = None
+        return self._plaintext_bytes
 
     def read(self, descriptor: int, size: int, /) -> bytes:
         """Reads up to ``size`` encrypted bytes, and returns the plaintext of all complete records."""
-        if self._early:
-            early, self._early = self._early, b""
-            return early
+        if self._early_data:
+            early_data, self._early_data = self._early_data, b""
+            return early_data
         encrypted = self._read(descriptor, size)
         if not encrypted:
             return b""
@@ -74,15 +76,15 @@ class TlsRecords:
         raise BlockingIOError(errno.EAGAIN, "no record is complete yet")
 
 
-def _gather(parts: Sequence[memoryview]) -> memoryview:
+def _join_chunk(parts: Sequence[memoryview]) -> memoryview:
     first = parts[0]
     if len(parts) == 1 or len(first) >= CHUNK_BYTES:
         return first[:CHUNK_BYTES]
-    taken: list[memoryview] = []
+    chunk_parts: list[memoryview] = []
     size = 0
     for part in parts:
         if size + len(part) > CHUNK_BYTES:
             break
-        taken.append(part)
+        chunk_parts.append(part)
         size += len(part)
-    return memoryview(b"".join(taken))
+    return memoryview(b"".join(chunk_parts))

@@ -10,8 +10,8 @@ import ssl
 from typing import Final
 
 from quorate.primitives.runtime.tls_objects import verified_chain
-from quorate.router.tls import IS_PLAIN, NotTls, TlsFailed
-from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain
+from quorate.router.tls import NO_TLS_TEXT, NotTls, TlsFailed
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain_tls_error
 from quorate.router.tls.x509 import Certificate
 
 HANDSHAKE_BYTES_MAX: Final = 64 * 1024
@@ -20,7 +20,7 @@ complete."""
 _RECORD_BYTES: Final = 16 * 1024
 """The maximum size of the data in one TLS record. We pass no more than this to OpenSSL at a time, since its
 buffers never shrink."""
-_FIRST_BYTES: Final = frozenset(range(20, 25))
+_RECORD_TYPES: Final = frozenset(range(20, 25))
 """The possible first bytes of a TLS record. A plaintext Quorate frame begins with 0."""
 _NOT_A_NODE: Final = (
     "its certificate is not a node's, since it lacks server authentication in its extended key usage; "
@@ -34,13 +34,13 @@ class TlsSession:
     __slots__ = (
         "_credentials",
         "_fault",
+        "_handshake_context",
         "_has_ca",
         "_host",
         "_incoming",
-        "_is_known",
-        "_loaded",
+        "_is_trusted",
         "_outgoing",
-        "_received",
+        "_received_bytes",
         "_tls",
         "certificate",
         "has_ended",
@@ -60,7 +60,7 @@ class TlsSession:
         have no certificate, if the credentials also permit that. Its token must then be checked.
         ``is_for_etcd`` says that the other end has connected to the etcd API."""
         self._credentials: Final = credentials
-        self._loaded: Final = credentials.dialling
+        self._handshake_context: Final = credentials.dialling
         """The dialling SSL context at the time of the handshake. It identifies the version of this end's
         certificate files."""
         self._host: Final = host
@@ -74,9 +74,9 @@ class TlsSession:
         self._tls: Final = context.wrap_bio(
             self._incoming, self._outgoing, server_side=host is None, server_hostname=host
         )
-        self._received = 0
+        self._received_bytes = 0
         """The number of bytes received before the other end was trusted."""
-        self._is_known = host is not None
+        self._is_trusted = host is not None
         self.certificate: Certificate | None = None
         """The other end's certificate, once the handshake is complete; None if it presented none."""
         self._fault = ""
@@ -90,10 +90,10 @@ class TlsSession:
     def advance(self, data: bytes) -> bytes:
         """Continues the handshake with the received ``data``, which is empty on the first call. Returns the
         bytes to send. Raises :class:`TlsFailed`."""
-        if data and not self._received and data[0] not in _FIRST_BYTES:
-            raise NotTls(IS_PLAIN)
-        self._received += len(data)
-        if self._received > HANDSHAKE_BYTES_MAX:
+        if data and not self._received_bytes and data[0] not in _RECORD_TYPES:
+            raise NotTls(NO_TLS_TEXT)
+        self._received_bytes += len(data)
+        if self._received_bytes > HANDSHAKE_BYTES_MAX:
             raise TlsFailed(f"its TLS handshake has more than {HANDSHAKE_BYTES_MAX} bytes")
         self._incoming.write(data)
         try:
@@ -105,12 +105,14 @@ class TlsSession:
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            raise TlsFailed(explain(error, self._host, has_ca=self._has_ca), self._outgoing.read()) from error
+            raise TlsFailed(
+                explain_tls_error(error, self._host, has_ca=self._has_ca), self._outgoing.read()
+            ) from error
         return self._outgoing.read()
 
     def trust(self) -> None:
         """Lifts the limit on received bytes, because the client has now identified itself."""
-        self._is_known = True
+        self._is_trusted = True
 
     def encrypt(self, data: bytes | memoryview) -> bytes:
         """Returns ``data`` in records that are as large as possible. Raises :class:`TlsFailed` if the other
@@ -118,7 +120,7 @@ class TlsSession:
         if len(data) <= _RECORD_BYTES:
             return self._encrypt(data)
         view = memoryview(data)
-        pieces = [view[at : at + _RECORD_BYTES] for at in range(0, len(view), _RECORD_BYTES)]
+        pieces = [view[offset : offset + _RECORD_BYTES] for offset in range(0, len(view), _RECORD_BYTES)]
         return b"".join([self._encrypt(piece) for piece in pieces])
 
     def _encrypt(self, data: bytes | memoryview) -> bytes:
@@ -131,24 +133,24 @@ class TlsSession:
     def decrypt(self, data: bytes) -> bytes:
         """Decrypts received ``data``. Returns the plaintext of all records that are now complete, which may
         be empty. Raises :class:`TlsFailed`."""
-        if not self._is_known:
-            if self._received > HANDSHAKE_BYTES_MAX:
+        if not self._is_trusted:
+            if self._received_bytes > HANDSHAKE_BYTES_MAX:
                 raise TlsFailed(f"it has sent more than {HANDSHAKE_BYTES_MAX} bytes before its greeting")
-            self._received += len(data)
+            self._received_bytes += len(data)
         if len(data) <= _RECORD_BYTES:
             return self._decrypt(data)
         parts: list[bytes] = []
-        for at in range(0, len(data), _RECORD_BYTES):
+        for offset in range(0, len(data), _RECORD_BYTES):
             if not self.has_ended:
-                parts.append(self._decrypt(data[at : at + _RECORD_BYTES]))
+                parts.append(self._decrypt(data[offset : offset + _RECORD_BYTES]))
         return b"".join(parts)
 
     def _decrypt(self, data: bytes) -> bytes:
         self._incoming.write(data)
-        first = self._read_record()
-        if not first or not self._incoming.pending:  # The common case: only one record has arrived.
-            return first
-        parts = [first]
+        first_part = self._read_record()
+        if not first_part or not self._incoming.pending:  # The common case: only one record has arrived.
+            return first_part
+        parts = [first_part]
         while self._incoming.pending:
             part = self._read_record()
             if not part:
@@ -164,7 +166,9 @@ class TlsSession:
         except ssl.SSLWantReadError:
             return b""
         except ssl.SSLError as error:
-            raise TlsFailed(explain(error, self._host, has_ca=self._has_ca), self._outgoing.read()) from error
+            raise TlsFailed(
+                explain_tls_error(error, self._host, has_ca=self._has_ca), self._outgoing.read()
+            ) from error
         self.has_ended = not data
         return data
 
@@ -184,24 +188,24 @@ class TlsSession:
     @property
     def is_outdated(self) -> bool:
         """Whether this end has reloaded its certificate files since the handshake began."""
-        return self._loaded is not self._credentials.dialling
+        return self._handshake_context is not self._credentials.dialling
 
     def chain(self) -> list[bytes]:
         """Returns the other end's certificate, followed by the CAs in its chain, in DER format."""
         return verified_chain(self._tls)
 
-    def has_lost(self, authority: bytes) -> bool:
+    def is_ca_removed(self, authority: bytes) -> bool:
         """Whether the CA ``authority``, in DER format, was removed from this end's CA file since the
         handshake."""
         return (
             self.is_outdated
-            and authority in self._loaded.get_ca_certs(binary_form=True)
+            and authority in self._handshake_context.get_ca_certs(binary_form=True)
             and authority not in self._credentials.dialling.get_ca_certs(binary_form=True)
         )
 
     def _read_certificate(self) -> None:
         try:
-            self.certificate = self._credentials.shown(self._tls)
+            self.certificate = self._credentials.read_peer_certificate(self._tls)
         except ValueError as error:
             self._fault = str(error)
             return

@@ -45,7 +45,7 @@ class SlotMove(TypedDict):
     slots: int
 
 
-class LackOfRoom(TypedDict):
+class DiskShortage(TypedDict):
     """A node that would get replicas if its disk had room."""
 
     name: str
@@ -85,7 +85,7 @@ class Cluster(DatabaseKey, Timeouts):
     """For each node that is down, and whose replicas other nodes will get: the time until then."""
     without_room: NotRequired[list[str]]
     """The nodes that would get replicas if their disks had room."""
-    lacks: NotRequired[list[LackOfRoom]]
+    lacks: NotRequired[list[DiskShortage]]
     """The nodes in ``without_room``, each with the disk space that it lacks."""
     critical_zones: NotRequired[list[str]]
     """The zones without which some group has no majority, even if all other nodes are up."""
@@ -224,13 +224,13 @@ class SessionClient(TypedDict):
     user: str
 
 
-class OfSession(TypedDict):
+class SessionRow(TypedDict):
     """A row with a session id."""
 
     session: str
 
 
-class OfPrimitive(TypedDict):
+class PrimitiveRow(TypedDict):
     """A row about a primitive."""
 
     id: list[int]
@@ -239,7 +239,7 @@ class OfPrimitive(TypedDict):
     """Namespace and name; None if another group has the name."""
 
 
-class Claim(OfSession):
+class Claim(SessionRow):
     """A session's grant, or its wait for a grant: each item in the answer to the admin operation ``claims``.
     ``primitives/wire/claims.py`` explains the keys."""
 
@@ -249,7 +249,7 @@ class Claim(OfSession):
     number: NotRequired[int]
 
 
-class ClaimedPartition(OfPrimitive):
+class ClaimedPartition(PrimitiveRow):
     """A partition with its holders and waiters: each item in the answers to the admin operations
     ``contended`` and ``held``."""
 
@@ -258,7 +258,7 @@ class ClaimedPartition(OfPrimitive):
     claims: list[Claim]
 
 
-class QueueFigures(TypedDict):
+class QueueStats(TypedDict):
     """The size of a plain queue."""
 
     namespace: str
@@ -266,7 +266,7 @@ class QueueFigures(TypedDict):
     size: int
 
 
-class WorkQueueFigures(TypedDict):
+class WorkQueueStats(TypedDict):
     """The task counts of a work queue. ``WorkStats`` explains them."""
 
     namespace: str
@@ -282,7 +282,7 @@ class WorkQueueFigures(TypedDict):
     """How long the oldest ready task has waited; None if it became ready below feature level 16."""
 
 
-class ConsumerFigures(TypedDict):
+class ConsumerStats(TypedDict):
     """The lag of a log's named consumer."""
 
     namespace: str
@@ -296,14 +296,14 @@ class ConsumerFigures(TypedDict):
 class QueuePage(TypedDict):
     """One page of queue statistics: the answer to the admin operation ``queues``."""
 
-    work_queues: list[WorkQueueFigures]
-    queues: list[QueueFigures]
-    consumers: list[ConsumerFigures]
+    work_queues: list[WorkQueueStats]
+    queues: list[QueueStats]
+    consumers: list[ConsumerStats]
     following: bytes | None
     """The cursor of the next page."""
 
 
-class RunningTask(OfSession):
+class RunningTask(SessionRow):
     """A task that a worker is running."""
 
     id: int
@@ -319,14 +319,14 @@ class RunningPage(TypedDict):
     following: bytes | None
 
 
-class BusyPrimitive(OfPrimitive):
+class BusyPrimitive(PrimitiveRow):
     """The call rate of a primitive, or of one of its keys."""
 
     key: str
     calls_s: float
 
 
-class BusySession(OfSession):
+class BusySession(SessionRow):
     """The call rate of a session."""
 
     calls_s: float

@@ -27,7 +27,7 @@ from quorate.router.wire.frames import (
     Splitter,
     decode_control,
     encode_control,
-    malformed,
+    malformed_error,
 )
 
 REFUSAL_CHARS_MAX: Final = 1000
@@ -58,7 +58,7 @@ class State(Enum):
     """The connection was refused, or ended by a frame that was not allowed. No more frames follow."""
 
 
-def _to(state: State, *kinds: int) -> dict[int, State]:
+def _transitions_to(state: State, *kinds: int) -> dict[int, State]:
     return dict.fromkeys(kinds, state)
 
 
@@ -85,17 +85,19 @@ _REPLIES: Final = (
     FrameKind.MARKS,
     FrameKind.ADMIN_REPLY,
 )
-_REFUSED: Final = _to(State.CLOSED, FrameKind.REFUSED)
+_REFUSED: Final = _transitions_to(State.CLOSED, FrameKind.REFUSED)
 
 TRANSITIONS: Final[dict[tuple[State, Role], dict[int, State]]] = {
-    (State.START, Role.CLIENT): _to(State.GREETED, FrameKind.HELLO),
+    (State.START, Role.CLIENT): _transitions_to(State.GREETED, FrameKind.HELLO),
     (State.START, Role.NODE): _REFUSED,
     (State.GREETED, Role.CLIENT): {},
-    (State.GREETED, Role.NODE): _to(State.OPEN, FrameKind.WELCOME) | _REFUSED,
-    (State.OPEN, Role.CLIENT): _to(State.OPEN, *_REQUESTS),
-    (State.OPEN, Role.NODE): _to(State.OPEN, *_REPLIES) | _to(State.LEAVING, FrameKind.GOODBYE) | _REFUSED,
-    (State.LEAVING, Role.CLIENT): _to(State.LEAVING, *_REQUESTS),
-    (State.LEAVING, Role.NODE): _to(State.LEAVING, *_REPLIES) | _REFUSED,
+    (State.GREETED, Role.NODE): _transitions_to(State.OPEN, FrameKind.WELCOME) | _REFUSED,
+    (State.OPEN, Role.CLIENT): _transitions_to(State.OPEN, *_REQUESTS),
+    (State.OPEN, Role.NODE): _transitions_to(State.OPEN, *_REPLIES)
+    | _transitions_to(State.LEAVING, FrameKind.GOODBYE)
+    | _REFUSED,
+    (State.LEAVING, Role.CLIENT): _transitions_to(State.LEAVING, *_REQUESTS),
+    (State.LEAVING, Role.NODE): _transitions_to(State.LEAVING, *_REPLIES) | _REFUSED,
     (State.CLOSED, Role.CLIENT): {},
     (State.CLOSED, Role.NODE): {},
 }
@@ -163,7 +165,7 @@ class Connection:
     """The protocol state of one end of a connection. ``role`` says whether this end is the client or the
     node."""
 
-    __slots__ = ("_ours", "_role", "_splitter", "_state", "_theirs", "negotiated")
+    __slots__ = ("_own_transitions", "_peer_transitions", "_role", "_splitter", "_state", "negotiated")
 
     def __init__(self, role: Role) -> None:
         self.negotiated = Negotiated(VERSION)
@@ -181,8 +183,8 @@ class Connection:
     def state(self, state: State) -> None:
         is_client = self._role is Role.CLIENT
         self._state = state
-        self._ours = TRANSITIONS[state, self._role]
-        self._theirs = TRANSITIONS[state, Role.NODE if is_client else Role.CLIENT]
+        self._own_transitions = TRANSITIONS[state, self._role]
+        self._peer_transitions = TRANSITIONS[state, Role.NODE if is_client else Role.CLIENT]
         if self.is_open:
             self._splitter.frame_bytes_max = NODE_FRAME_BYTES_MAX if is_client else CLIENT_FRAME_BYTES_MAX
 
@@ -196,21 +198,22 @@ class Connection:
         """Received bytes that were not returned as frames yet."""
         return self._splitter.buffered_bytes
 
-    def sending(self, frame: bytes) -> bytes:
+    def prepare_send(self, frame: bytes) -> bytes:
         """Checks that ``frame``, one whole frame, may be sent in the current state, advances the state, and
         returns the frame. Raises :class:`LocalProtocolError` if it may not be sent now."""
-        after = self._ours.get(frame[4])
-        if after is None:
-            raise LocalProtocolError(self._refusal(self._role, frame[4]))
-        if after is not self._state:
-            self.state = after
+        next_state = self._own_transitions.get(frame[4])
+        if next_state is None:
+            raise LocalProtocolError(self._describe_violation(self._role, frame[4]))
+        if next_state is not self._state:
+            self.state = next_state
         return frame
 
-    def sending_all(self, frames: Sequence[bytes]) -> bytes:
-        """Checks ``frames`` like :meth:`sending`, and joins them for sending. Drops the frames after a frame
-        that ends the connection. Raises :class:`LocalProtocolError` for a frame that may not be sent now."""
-        sent = [self.sending(frame) for frame in frames if self.is_open]
-        return sent[0] if len(sent) == 1 else b"".join(sent)
+    def prepare_send_all(self, frames: Sequence[bytes]) -> bytes:
+        """Checks ``frames`` like :meth:`prepare_send`, and joins them for sending. Drops the frames after a
+        frame that ends the connection. Raises :class:`LocalProtocolError` for a frame that may not be sent
+        now."""
+        checked_frames = [self.prepare_send(frame) for frame in frames if self.is_open]
+        return checked_frames[0] if len(checked_frames) == 1 else b"".join(checked_frames)
 
     def receive(self, data: bytes) -> Iterator[tuple[int, bytes]]:
         """Yields kind and payload of each frame that ``data`` completes. Take all of them before the next
@@ -219,24 +222,24 @@ class Connection:
         try:
             self._splitter.push(data)
             while (frame := self._splitter.pop()) is not None:
-                after = self._theirs.get(frame[0])
-                if after is None:
+                next_state = self._peer_transitions.get(frame[0])
+                if next_state is None:
                     peer = Role.NODE if self._role is Role.CLIENT else Role.CLIENT
                     error = ProtocolError if frame[0] in KIND_NAMES else NoFrame
-                    raise error(self._refusal(peer, frame[0]))
-                if after is not self._state:
-                    self.state = after
+                    raise error(self._describe_violation(peer, frame[0]))
+                if next_state is not self._state:
+                    self.state = next_state
                 yield frame
         except ProtocolError:
             self.state = State.CLOSED
             raise
 
-    def _refusal(self, sender: Role, kind: int) -> str:
+    def _describe_violation(self, sender: Role, kind: int) -> str:
         name = KIND_NAMES.get(kind, f"kind {kind}")
         return f"a {sender.value} may not send {name} in state {self.state.value!r}"
 
 
-class Seen(NamedTuple):
+class SeenState(NamedTuple):
     """The state of a one-node cluster that a reconnecting client has seen."""
 
     cluster_id: bytes
@@ -256,7 +259,7 @@ class Hello(NamedTuple):
     """Whether the client sent a range of versions. If not, it expects none in WELCOME."""
     token: str = ""
     """The client's token, which identifies its user; empty if it has sent none."""
-    seen: Seen | None = None
+    seen: SeenState | None = None
     caller_address: str = ""
     """If a node connects on behalf of a caller: that caller's host."""
 
@@ -283,35 +286,39 @@ def encode_hello(
     name: str,
     capabilities: Capabilities = CAPABILITIES,
     token: str = "",
-    seen: Seen | None = None,
+    seen: SeenState | None = None,
     caller_address: str = "",
 ) -> bytes:
     """Encodes the client's first frame. ``name`` is shown to people, and cut to ``NAME_BYTES_MAX`` bytes."""
-    cut = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
-    more: list[Any] = [token] if token or seen is not None or caller_address else []
+    short_name = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
+    extra_items: list[Any] = [token] if token or seen is not None or caller_address else []
     if seen is not None:
         # One flat list, since nodes of all releases limit the nesting depth.
-        more.append([seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]])
+        extra_items.append(
+            [seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]]
+        )
     if caller_address:
-        more += [caller_address] if seen is not None else [[], caller_address]
-    return encode_control(FrameKind.HELLO, [_GREETING, cut], _encode_capabilities(capabilities, more))
+        extra_items += [caller_address] if seen is not None else [[], caller_address]
+    return encode_control(
+        FrameKind.HELLO, [_GREETING, short_name], _encode_capabilities(capabilities, extra_items)
+    )
 
 
 def decode_hello(payload: bytes) -> Hello:
     """Decodes the payload of a HELLO frame. Raises :class:`ProtocolError`."""
-    (version, name), blob = _items(payload, FrameKind.HELLO, (int, str))
-    if blob == _OWN:  # Most clients have this release's capabilities, and no token.
+    (version, name), blob = _decode_typed_items(payload, FrameKind.HELLO, (int, str))
+    if blob == _OWN_CAPABILITIES_BLOB:  # Most clients have this release's capabilities, and no token.
         return Hello(name, CAPABILITIES, True)
     if not blob:
         return Hello(name, Capabilities(version, version), False)
-    capabilities, more = _decode_capabilities(blob, FrameKind.HELLO)
-    token = more[0] if more and type(more[0]) is str else ""
-    seen = _decode_seen(more[1]) if len(more) > 1 else None
-    caller_address = more[2] if len(more) > 2 and type(more[2]) is str else ""
+    capabilities, extra_items = _decode_capabilities(blob, FrameKind.HELLO)
+    token = extra_items[0] if extra_items and type(extra_items[0]) is str else ""
+    seen = _decode_seen(extra_items[1]) if len(extra_items) > 1 else None
+    caller_address = extra_items[2] if len(extra_items) > 2 and type(extra_items[2]) is str else ""
     return Hello(name, capabilities, True, token=token, seen=seen, caller_address=caller_address)
 
 
-def _decode_seen(item: Any) -> Seen | None:
+def _decode_seen(item: Any) -> SeenState | None:
     """Decodes the revisions that a client reports in its HELLO. Returns None for an item of an unknown form,
     which a later release may send."""
     if type(item) is not list:
@@ -320,7 +327,7 @@ def _decode_seen(item: Any) -> Seen | None:
     numbers = [part for part in item if type(part) is int]
     if not ids or len(numbers) % 2 or len(ids) + len(numbers) < len(item):
         return None
-    return Seen(ids[0], ids[1:], list(zip(numbers[::2], numbers[1::2], strict=True)))
+    return SeenState(ids[0], ids[1:], list(zip(numbers[::2], numbers[1::2], strict=True)))
 
 
 def encode_welcome(welcome: Welcome) -> bytes:
@@ -331,7 +338,7 @@ def encode_welcome(welcome: Welcome) -> bytes:
 
 def decode_welcome(payload: bytes) -> Welcome:
     """Decodes the payload of a WELCOME frame. Raises :class:`ProtocolError`."""
-    items, blob = _items(payload, FrameKind.WELCOME, (int, bytes, int, bytes, int))
+    items, blob = _decode_typed_items(payload, FrameKind.WELCOME, (int, bytes, int, bytes, int))
     version, cluster_id, node_id, boot_id, map_version = items
     if len(cluster_id) != 16 or len(boot_id) != 16:
         raise ProtocolError("a WELCOME has a cluster id or boot id that is not 16 bytes long")
@@ -349,11 +356,11 @@ def accept_welcome(welcome: Welcome, capabilities: Capabilities = CAPABILITIES) 
     return negotiated
 
 
-def _encode_capabilities(capabilities: Capabilities, more: Sequence[Any] = ()) -> bytes:
-    return pack([capabilities.lowest, capabilities.highest, list(capabilities.features), *more])
+def _encode_capabilities(capabilities: Capabilities, extra_items: Sequence[Any] = ()) -> bytes:
+    return pack([capabilities.lowest, capabilities.highest, list(capabilities.features), *extra_items])
 
 
-_OWN: Final = _encode_capabilities(CAPABILITIES)
+_OWN_CAPABILITIES_BLOB: Final = _encode_capabilities(CAPABILITIES)
 
 
 def _decode_capabilities(blob: bytes, kind: int) -> tuple[Capabilities, list[Any]]:
@@ -379,13 +386,13 @@ def encode_refused(code: str, text: str) -> bytes:
 
 def decode_refused(payload: bytes) -> tuple[str, str]:
     """Returns code and text of a refusal. Raises :class:`ProtocolError`."""
-    (code, text), _ = _items(payload, FrameKind.REFUSED, (str, str))
+    (code, text), _ = _decode_typed_items(payload, FrameKind.REFUSED, (str, str))
     return str(code), str(text)
 
 
-def _items(payload: bytes, kind: int, types: tuple[type, ...]) -> tuple[list[Any], bytes]:
+def _decode_typed_items(payload: bytes, kind: int, types: tuple[type, ...]) -> tuple[list[Any], bytes]:
     """Returns envelope and blob of a control frame whose items must have these types."""
     items, blob = decode_control(payload)
     if tuple(type(item) for item in items) != types:
-        raise malformed(kind, items)
+        raise malformed_error(kind, items)
     return items, blob

@@ -32,7 +32,7 @@ HEADER_BYTES: Final = HEADER.size
 
 _REQUEST: Final = struct.Struct(">IQI")
 _ANSWER: Final = struct.Struct(">IQ")
-_TOLD_BYTES: Final = struct.calcsize(">IQBQ")
+_ANSWER_PREFIX_BYTES: Final = struct.calcsize(">IQBQ")
 """The size of an answer's header plus the code and revision that follow it."""
 _PART_BYTES: Final = struct.calcsize(">IBQ")
 """The size of the length, code and revision of an answer within a batch reply."""
@@ -132,7 +132,7 @@ class NoFrame(ProtocolError):
     """The received bytes are not a frame of this protocol."""
 
 
-def malformed(kind: int, items: Any) -> ProtocolError:
+def malformed_error(kind: int, items: Any) -> ProtocolError:
     """The error for a control frame whose envelope does not fit its kind."""
     shown = repr(items)
     if len(shown) > _SHOWN_CHARS_MAX:
@@ -206,16 +206,20 @@ def join_requests(parts: list[bytes]) -> bytes:
 
 def decode_requests(payload: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yields request id, group and record of each request in an OPS frame. Raises :class:`ProtocolError`."""
-    at, end = 0, len(payload)
-    while at < end:
-        if at + 16 > end:
+    offset, end = 0, len(payload)
+    while offset < end:
+        if offset + 16 > end:
             raise ProtocolError("a request is cut short")
-        size, request, group = u32_at(payload, at), u64_at(payload, at + 4), u32_at(payload, at + 12)
-        start = at + 16
-        at += 4 + size
-        if size < 12 or at > end:
+        size, request, group = (
+            u32_at(payload, offset),
+            u64_at(payload, offset + 4),
+            u32_at(payload, offset + 12),
+        )
+        start = offset + 16
+        offset += 4 + size
+        if size < 12 or offset > end:
             raise ProtocolError("a request's length does not fit its frame")
-        yield request, group, payload[start:at]
+        yield request, group, payload[start:offset]
 
 
 def encode_answers(answers: Iterable[tuple[int, bytes]]) -> bytes:
@@ -242,17 +246,17 @@ class AnswerWriter:
         """Appends an answer; see :func:`encode_answers`."""
         size = len(answer) + ANSWER_OVERHEAD_BYTES
         if self._size + size > SHARED_FRAME_BYTES_MAX:
-            self._cut()
+            self._finish_frame()
         self._parts.append(_ANSWER.pack(8 + len(answer), request))
         self._parts.append(answer)
         self._size += size
 
     def frames(self) -> list[bytes]:
         """Returns the frames with all answers."""
-        self._cut()
+        self._finish_frame()
         return self._frames
 
-    def _cut(self) -> None:
+    def _finish_frame(self) -> None:
         if self._parts:
             self._frames.append(encode_frame(FrameKind.ANSWERS, b"".join(self._parts), NODE_FRAME_BYTES_MAX))
             self._parts, self._size = [], 0
@@ -261,16 +265,16 @@ class AnswerWriter:
 def decode_answers(payload: bytes) -> Iterator[tuple[int, bytes]]:
     """Yields request id and answer bytes of each answer in an ANSWERS frame. Raises
     :class:`ProtocolError`."""
-    at, end = 0, len(payload)
-    while at < end:
-        if at + 12 > end:
+    offset, end = 0, len(payload)
+    while offset < end:
+        if offset + 12 > end:
             raise ProtocolError("an answer is cut short")
-        size, request = _ANSWER.unpack_from(payload, at)
-        start = at + 12
-        at += 4 + size
-        if size < 8 or at > end:
+        size, request = _ANSWER.unpack_from(payload, offset)
+        start = offset + 12
+        offset += 4 + size
+        if size < 8 or offset > end:
             raise ProtocolError("an answer's length does not fit its frame")
-        yield request, payload[start:at]
+        yield request, payload[start:offset]
 
 
 class AnswerReader:
@@ -279,11 +283,11 @@ class AnswerReader:
     of a batch reply come one by one, each with its own request id."""
 
     __slots__ = (
-        "_at",
         "_batch_end",
-        "_left",
+        "_batch_left",
+        "_offset",
         "_payload",
-        "_result_at",
+        "_result_offset",
         "_run_left",
         "code",
         "request",
@@ -292,10 +296,10 @@ class AnswerReader:
 
     def __init__(self, payload: bytes) -> None:
         self._payload: Final = payload
-        self._at = 0
-        self._result_at = 0
+        self._offset = 0
+        self._result_offset = 0
         self._batch_end = 0
-        self._left = 0
+        self._batch_left = 0
         """How many answers of the current batch reply are still to come, according to the count in its
         header."""
         self._run_left = 0
@@ -314,25 +318,25 @@ class AnswerReader:
             self.revision += 1
             return True
         payload = self._payload
-        at, end = self._at, len(payload)
-        if at < self._batch_end:
+        offset, end = self._offset, len(payload)
+        if offset < self._batch_end:
             self.request += 1
             return self._next_part()
-        if at >= end:
+        if offset >= end:
             return False
-        if at + 12 > end:
+        if offset + 12 > end:
             raise ProtocolError("an answer is cut short")
-        size, self.request = u32_at(payload, at), u64_at(payload, at + 4)
-        if at + _TOLD_BYTES <= end:
-            self.code, self.revision = payload[at + 12], u64_at(payload, at + 13)
-        if size < _TOLD_BYTES - 4:
+        size, self.request = u32_at(payload, offset), u64_at(payload, offset + 4)
+        if offset + _ANSWER_PREFIX_BYTES <= end:
+            self.code, self.revision = payload[offset + 12], u64_at(payload, offset + 13)
+        if size < _ANSWER_PREFIX_BYTES - 4:
             self.code = -1
-        self._result_at = at + _TOLD_BYTES
-        self._at = at = at + 4 + size
-        if size < 8 or at > end:
+        self._result_offset = offset + _ANSWER_PREFIX_BYTES
+        self._offset = offset = offset + 4 + size
+        if size < 8 or offset > end:
             raise ProtocolError("an answer's length does not fit its frame")
         if self.code == Code.BATCH:
-            self._at, self._batch_end, self._left = self._result_at, at, self.revision
+            self._offset, self._batch_end, self._batch_left = self._result_offset, offset, self.revision
             return self._next_part()
         if self.code == Code.BATCH_OK:
             self._begin_run()
@@ -340,111 +344,115 @@ class AnswerReader:
 
     def _begin_run(self) -> None:
         count = self.revision
-        if self._at != self._result_at + 8 or not 0 < count <= BATCH_COMMANDS_MAX:
+        if self._offset != self._result_offset + 8 or not 0 < count <= BATCH_COMMANDS_MAX:
             raise ProtocolError("a RUN answer has a wrong length, or counts no answers or too many")
         self.code = Code.OK
-        self.revision = u64_at(self._payload, self._result_at)
+        self.revision = u64_at(self._payload, self._result_offset)
         if self.revision + count > 1 << 64:
             raise ProtocolError("a RUN answer goes beyond the last revision")
         self._run_left = count - 1
-        self._result_at = self._batch_end = self._at
+        self._result_offset = self._batch_end = self._offset
 
     @property
     def is_part(self) -> bool:
         """Whether this answer is part of a batch reply."""
-        return self._at <= self._batch_end
+        return self._offset <= self._batch_end
 
     def _next_part(self) -> bool:
-        at, end = self._at, self._batch_end
-        if at + _PART_BYTES > end:
+        offset, end = self._offset, self._batch_end
+        if offset + _PART_BYTES > end:
             raise ProtocolError("an answer of a batch is cut short")
         payload = self._payload
-        size, self.code, self.revision = u32_at(payload, at), payload[at + 4], u64_at(payload, at + 5)
-        self._result_at = at + _PART_BYTES
-        self._at = at = at + 4 + size
-        if size < _PART_BYTES - 4 or at > end or self.code == Code.BATCH or self.code == Code.BATCH_OK:
+        size, self.code, self.revision = (
+            u32_at(payload, offset),
+            payload[offset + 4],
+            u64_at(payload, offset + 5),
+        )
+        self._result_offset = offset + _PART_BYTES
+        self._offset = offset = offset + 4 + size
+        if size < _PART_BYTES - 4 or offset > end or self.code == Code.BATCH or self.code == Code.BATCH_OK:
             raise ProtocolError("an answer of a batch has a wrong length, or is a batch itself")
-        self._left -= 1
-        if (at == end) is not (self._left == 0):
+        self._batch_left -= 1
+        if (offset == end) is not (self._batch_left == 0):
             raise ProtocolError("a batch has more or fewer answers than it says")
         return True
 
     def answer(self) -> Answer:
         """Returns the current answer, which must have a code."""
         # The named tuple's own constructor runs in the interpreter and would take most of the time.
-        result = self._payload[self._result_at : self._at]
+        result = self._payload[self._result_offset : self._offset]
         return _new_answer(Answer, (self.code, self.revision, result))
 
 
 class Splitter:
     """Splits a stream of bytes into frames. Keeps at most one unfinished frame, within its size limit."""
 
-    __slots__ = ("_at", "_buffer", "_chunk", "_left", "frame_bytes_max")
+    __slots__ = ("_buffer", "_chunk", "_missing_bytes", "_offset", "frame_bytes_max")
 
     def __init__(self, frame_bytes_max: int = CLIENT_FRAME_BYTES_MAX) -> None:
         self.frame_bytes_max = frame_bytes_max
         """The largest payload accepted. May change between two frames."""
         self._chunk = b""
-        self._at = 0
+        self._offset = 0
         self._buffer = bytearray()
-        self._left = 0
+        self._missing_bytes = 0
 
     @property
     def buffered_bytes(self) -> int:
         """Received bytes that were not returned as frames yet."""
-        return len(self._buffer) + len(self._chunk) - self._at
+        return len(self._buffer) + len(self._chunk) - self._offset
 
     def push(self, data: bytes) -> None:
         """Adds received bytes. Call :meth:`pop` until it returns None before pushing again. Raises like
         :meth:`pop`."""
         buffer = self._buffer
-        if self._at < len(self._chunk):
+        if self._offset < len(self._chunk):
             # The caller did not take all frames of the last chunk: keep the rest in front.
-            data = self._chunk[self._at :] + data
+            data = self._chunk[self._offset :] + data
         if buffer:
             # Add only what the unfinished frame lacks, so that the rest is copied once.
-            while self._left and data:
-                buffer += data[: self._left]
-                data = data[self._left :]
-                self._left = self._lacking(buffer)
+            while self._missing_bytes and data:
+                buffer += data[: self._missing_bytes]
+                data = data[self._missing_bytes :]
+                self._missing_bytes = self._count_missing(buffer)
         self._chunk = data
-        self._at = 0
+        self._offset = 0
 
     def pop(self) -> tuple[int, bytes] | None:
         """Returns kind and payload of the next whole frame, or None. Raises :class:`ProtocolError` as soon as
         a header is invalid or announces too much; the stream cannot be used after that."""
         buffer = self._buffer
         if buffer:
-            if self._left:
+            if self._missing_bytes:
                 return None
             kind, payload = buffer[4], bytes(memoryview(buffer)[HEADER_BYTES:])
             self._buffer = bytearray()
             return kind, payload
-        chunk, at = self._chunk, self._at
-        start = at + HEADER_BYTES
+        chunk, offset = self._chunk, self._offset
+        start = offset + HEADER_BYTES
         if start <= len(chunk):
-            size, kind = self._header(chunk, at)
+            size, kind = self._parse_header(chunk, offset)
             end = start + size
             if end <= len(chunk):
-                self._at = end
+                self._offset = end
                 return kind, chunk[start:end]
-        if at < len(chunk):
-            buffer += memoryview(chunk)[at:]
-            self._left = self._lacking(buffer)
-        self._chunk, self._at = b"", 0
+        if offset < len(chunk):
+            buffer += memoryview(chunk)[offset:]
+            self._missing_bytes = self._count_missing(buffer)
+        self._chunk, self._offset = b"", 0
         return None
 
-    def _lacking(self, buffer: bytearray) -> int:
+    def _count_missing(self, buffer: bytearray) -> int:
         """Returns how many bytes are missing from the unfinished frame in ``buffer``, or from its header if
         that is still incomplete."""
         if len(buffer) < HEADER_BYTES:
             return HEADER_BYTES - len(buffer)
-        return self._header(bytes(buffer[:HEADER_BYTES]), 0)[0] + HEADER_BYTES - len(buffer)
+        return self._parse_header(bytes(buffer[:HEADER_BYTES]), 0)[0] + HEADER_BYTES - len(buffer)
 
-    def _header(self, data: bytes, at: int) -> tuple[int, int]:
-        size = u32_at(data, at)
+    def _parse_header(self, data: bytes, offset: int) -> tuple[int, int]:
+        size = u32_at(data, offset)
         if size > self.frame_bytes_max:
             raise NoFrame(f"a frame has {size} bytes; the limit is {self.frame_bytes_max} here")
-        if data[at + 5] or u16_at(data, at + 6):
+        if data[offset + 5] or u16_at(data, offset + 6):
             raise NoFrame("a frame header has reserved bits set")
-        return size, data[at + 4]
+        return size, data[offset + 4]

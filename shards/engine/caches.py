@@ -33,15 +33,15 @@ class Caches:
         self._budget: Final = budget
         self._log_bytes_max: Final = context.settings.log_cache_bytes
         self._groups: Final = context.groups
-        self._write: Final = write
+        self._flush_groups: Final = write
 
     def tick(self) -> None:
         """Trims the log entries in memory if they exceed their limit."""
         awake = self._groups.awake
         if sum([driver.replica.log_memory_bytes for driver in awake.values()]) > self._log_bytes_max:
-            goal = self._log_bytes_max // len(awake) // _ENTRY_FACTOR
+            bytes_per_group = self._log_bytes_max // len(awake) // _ENTRY_FACTOR
             for driver in awake.values():
-                driver.replica.trim_log_memory(goal)
+                driver.replica.trim_log_memory(bytes_per_group)
 
     def round(self, now_ms: int) -> None:
         """Trims the cached rows and objects if they exceed the limit. Call it only while no write to the
@@ -49,8 +49,8 @@ class Caches:
         budget = self._budget
         if budget.bytes <= budget.bytes_max:
             return
-        opened = [driver.applying.opened for driver in self._groups.all.values()]
-        appliers = [applier for applier in opened if applier is not None]
+        maybe_appliers = [driver.applying.opened for driver in self._groups.all.values()]
+        appliers = [applier for applier in maybe_appliers if applier is not None]
         appliers.sort(key=lambda applier: -applier.cache_bytes)
         budget.bytes = sum([applier.cache_bytes for applier in appliers])
         excess = budget.bytes - budget.bytes_max + budget.bytes_max // _SLACK_DIVISOR
@@ -59,6 +59,6 @@ class Caches:
             excess -= appliers[count].trimmable_bytes
             count += 1
         chosen = appliers[:count]
-        if self._write(now_ms, [applier.group for applier in chosen]):
+        if self._flush_groups(now_ms, [applier.group for applier in chosen]):
             for applier in chosen:
                 applier.trim_cache()

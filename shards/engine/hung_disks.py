@@ -33,7 +33,7 @@ from quorate.shards.engine.presence import NO_REPLICA
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS, Shortage
-from quorate.shards.replica.messages.wire import SectionKind, encode_beat, section
+from quorate.shards.replica.messages.wire import SectionKind, encode_heartbeat, encode_section
 from quorate.shards.replica.system.timing import Timing
 from quorate.shards.storage.store.store_writer import StoreWriter
 
@@ -42,12 +42,12 @@ HUNG_MS: Final = 2000
 NOTICEABLE_MS: Final = 500
 """A node reports its disk's lag only from this value on. While any node reports a lag, idle disks are probed
 at this interval."""
-SLOWER_TIMES: Final = 3
+SLOWDOWN_FACTOR: Final = 3
 """A replica is sidelined only if its disk is this many times slower than those of a quorum."""
 ELECTION_SYNCS: Final = 3
 """The number of consecutive syncs that an election waits for: those of the vote request, the vote, and the
 leader's first entry."""
-LAG_REPORTS: Final = ReplicaId(0xFFFF_FFFF)
+LAG_REPORT_REPLICA: Final = ReplicaId(0xFFFF_FFFF)
 """A reserved replica id for reports of disk lag. A heartbeat to this id carries the sender's lag in ``hint``,
 and sets ``reject`` if the sender has sidelined replicas. Older releases drop the heartbeat, since no replica
 has this id."""
@@ -117,8 +117,8 @@ class HungDisks:
         self._tick_ms: Final = context.settings.tick_ms
         self._has_own_disk: Final = not context.settings.shares_store
         self._writer: Final = writer
-        self._present: Final = present
-        self._peer_sidelined: Final = peer_sidelined
+        self._up_nodes: Final = present
+        self._on_peer_sidelined: Final = peer_sidelined
         self._timer: Final = WriteTimer(writer)
         self._ran_ms = 0
         """A clock that advances only while the process runs, so that a pause of the process is not blamed on
@@ -128,7 +128,7 @@ class HungDisks:
         self._reports: Final[dict[NodeId, tuple[int, int]]] = {}
         """For each peer that has reported a slow disk: its latency in ms, and ``_ran_ms`` at the time of the
         report."""
-        self._extended: list[GroupDriver] = []
+        self._extended_drivers: list[GroupDriver] = []
         """The replicas whose election timeouts are extended because of slow disks."""
         self.hung_ms = 0
         """The lag of this node's disk if it hangs; otherwise 0."""
@@ -142,12 +142,12 @@ class HungDisks:
             self._timer.idle_ms = 0
             self._writer.probe()
 
-    def reported(self, node: NodeId, report: Message) -> None:
+    def on_lag_report(self, node: NodeId, report: Message) -> None:
         """Records a peer's report of its disk latency, and of whether it has sidelined replicas for that
-        reason. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORTS`, which marks
-        such reports."""
+        reason. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORT_REPLICA`, which
+        marks such reports."""
         self._reports[node] = (int(report.hint), self._ran_ms)
-        self._peer_sidelined(node, report.reject)
+        self._on_peer_sidelined(node, report.reject)
 
     def tick(self, elapsed_ms: int, timing: Timing) -> None:
         """Measures the disk's lag. While any node's disk lags, it also reports the lag to peers and decides
@@ -161,18 +161,18 @@ class HungDisks:
             return
         self._due_ms = self._ran_ms + timing.heartbeat_ms
         limit_ms = max(HUNG_MS, 2 * timing.election_ms)
-        for node, (peer_lag_ms, at_ms) in list(self._reports.items()):
-            if not peer_lag_ms or self._ran_ms > at_ms + limit_ms:
+        for node, (peer_lag_ms, reported_at_ms) in list(self._reports.items()):
+            if not peer_lag_ms or self._ran_ms > reported_at_ms + limit_ms:
                 del self._reports[node]
-                self._peer_sidelined(node, False)
+                self._on_peer_sidelined(node, False)
         self.probe(NOTICEABLE_MS)
         self._note_hang(lag_ms if lag_ms >= limit_ms else 0)
-        lags = self._lags_of_peers()
+        lags = self._collect_peer_lags()
         if self.hung_ms or self.is_sidelined:
-            self._sideline(lags, limit_ms)
+            self._update_sidelining(lags, limit_ms)
         self._extend_elections({**lags, self._node: lag_ms})
         if lag_ms or self._reported_ms:
-            self._report(lag_ms)
+            self._send_lag_report(lag_ms)
 
     def _note_hang(self, hung_ms: int) -> None:
         if hung_ms and not self.hung_ms:
@@ -184,22 +184,24 @@ class HungDisks:
             self._outbox.log_warning("the disk works again")
         self.hung_ms = hung_ms
 
-    def _lags_of_peers(self) -> dict[NodeId, int]:
+    def _collect_peer_lags(self) -> dict[NodeId, int]:
         """Returns the disk lag of each peer that is up and has disk space for log entries."""
         return {
             node: self._reports.get(node, (0, 0))[0]
-            for node in self._present
-            if node != self._node and self._disk.of_peers.get(node) != Shortage.SEVERE
+            for node in self._up_nodes
+            if node != self._node and self._disk.peer_shortages.get(node) != Shortage.SEVERE
         }
 
-    def _sideline(self, lags: dict[NodeId, int], limit_ms: int) -> None:
+    def _update_sidelining(self, lags: dict[NodeId, int], limit_ms: int) -> None:
         """Sidelines each replica, or lets it rejoin its group. A replica is sidelined if the pending write
         has waited for ``limit_ms``, and a quorum of peers has much faster disks; ``lags`` has each peer's
         disk latency. To rejoin, the last two writes must be quick too, so that a slow disk does not flap."""
         self.is_sidelined = False
         for driver in self._groups.all.values():
-            own_ms = self._timer.lag_ms if driver.is_sidelined else self._timer.wait_ms
-            is_sidelined = own_ms >= limit_ms and own_ms // SLOWER_TIMES >= _quorum_lag_ms(lags, driver)
+            own_lag_ms = self._timer.lag_ms if driver.is_sidelined else self._timer.wait_ms
+            is_sidelined = own_lag_ms >= limit_ms and own_lag_ms // SLOWDOWN_FACTOR >= _quorum_lag_ms(
+                lags, driver
+            )
             self.is_sidelined = self.is_sidelined or is_sidelined
             if is_sidelined != driver.is_sidelined:
                 driver.is_sidelined = is_sidelined
@@ -208,26 +210,26 @@ class HungDisks:
                 self._groups.touch(driver)
 
     def _extend_elections(self, lags: dict[NodeId, int]) -> None:
-        while self._extended:
-            self._extended.pop().replica.expect_slow_syncs(0)
+        while self._extended_drivers:
+            self._extended_drivers.pop().replica.expect_slow_syncs(0)
         if any(lags.values()):
             for driver in self._groups.awake.values():
                 lag_ms = _quorum_lag_ms(lags, driver)
                 if 0 < lag_ms < NEVER_MS:
                     driver.replica.expect_slow_syncs(ELECTION_SYNCS * lag_ms // self._tick_ms)
-                    self._extended.append(driver)
+                    self._extended_drivers.append(driver)
 
-    def _report(self, lag_ms: int) -> None:
+    def _send_lag_report(self, lag_ms: int) -> None:
         self._reported_ms = lag_ms
-        beat = Message(
+        heartbeat = Message(
             MessageKind.HEARTBEAT,
             NO_REPLICA,
-            LAG_REPORTS,
+            LAG_REPORT_REPLICA,
             Term(0),
             hint=Index(lag_ms),
             reject=self.is_sidelined,
         )
-        report = section(SectionKind.HEARTBEATS, encode_beat(SYSTEM_GROUP, beat))
+        report = encode_section(SectionKind.HEARTBEATS, encode_heartbeat(SYSTEM_GROUP, heartbeat))
         for node in self._connected:
             self._outbox.peer(node, Priority.CONTROL, report)
 

@@ -31,11 +31,13 @@ class WaitingKeepalives:
 
     def add(self, now_ms: int, connection: int, payload: bytes) -> bool:
         """Buffers a keepalive if its client allows a delay. Returns whether it was buffered."""
-        rest, patience_ms = split_patience(payload)
-        if not patience_ms:
+        stripped_payload, allowed_delay_ms = split_patience(payload)
+        if not allowed_delay_ms:
             return False
-        self._frames.append((connection, rest))
-        self.due_ms = now_ms if len(self._frames) >= WAITING_MAX else min(self.due_ms, now_ms + patience_ms)
+        self._frames.append((connection, stripped_payload))
+        self.due_ms = (
+            now_ms if len(self._frames) >= WAITING_MAX else min(self.due_ms, now_ms + allowed_delay_ms)
+        )
         return True
 
     def take(self) -> list[tuple[int, bytes]]:

@@ -18,7 +18,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.system.levels import Levels
-from quorate.shards.replica.telemetry.journal import Journal
+from quorate.shards.replica.telemetry.journal import RecentEvents
 
 _LOST: Final = encode_answer(Code.LOST, 0)
 
@@ -47,7 +47,7 @@ class Greetings:
         """Queues a greeting: a heartbeat that tells ``node`` who leads ``group``."""
         self._waiting[group, node] = None
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Stops counting a group toward the limit of concurrent leader announcements, because its replica on
         this node was destroyed."""
         self._throttle.running.pop(group, None)
@@ -55,8 +55,8 @@ class Greetings:
     def round(self, now_ms: int) -> None:
         """Sends queued heartbeats that tell reconnected nodes who leads each group, as many as the throttle
         allows."""
-        free = self._throttle.free(now_ms)
-        for group, node in list(islice(self._waiting, free)):
+        capacity = self._throttle.release_finished(now_ms)
+        for group, node in list(islice(self._waiting, capacity)):
             del self._waiting[group, node]
             driver = self._groups.all.get(group)
             if driver is not None and driver.leads:
@@ -69,7 +69,7 @@ class Greetings:
 class PeerChanges:
     """Updates this node's groups, elections and forwarded requests when a peer comes or goes."""
 
-    def __init__(self, context: NodeContext, journal: Journal) -> None:
+    def __init__(self, context: NodeContext, journal: RecentEvents) -> None:
         self._groups: Final = context.groups
         self._connected: Final = context.connected_peers
         self._forwarding: Final = context.forwarding
@@ -80,52 +80,52 @@ class PeerChanges:
         self.elections: Final = Elections(context, self.presence.present)
         self.greetings: Final = Greetings(context.groups, self.quiescence.wake)
 
-    def up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
+    def on_peer_up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         """Handles a peer that has connected. Wakes the groups that this node leads and that have a replica on
         the peer."""
         if self._connected.get(node, boot_id) != boot_id:
-            self.down(now_ms, node)  # The peer has restarted, and leads nothing any more.
+            self.on_peer_down(now_ms, node)  # The peer has restarted, and leads nothing any more.
         if node not in self._connected:
             self._journal.add(now_ms, "connected", peer=int(node))
         self._forwarding.peer_up(node, boot_id, levels)
         self.presence.peer_up(node)
-        self._returned(node)
+        self._on_peer_returned(node)
 
-    def sidelined(self, node: NodeId, is_sidelined: bool) -> None:
+    def on_peer_sidelined(self, node: NodeId, is_sidelined: bool) -> None:
         """Records whether a peer has left its groups because its disk hangs. No election is started here,
         since the peer's replicas resign on their own."""
         if not self._forwarding.peer_sidelined(node, is_sidelined):
             return
         self.presence.update(node)
         if is_sidelined:
-            self.elections.nodes_changed()
+            self.elections.on_nodes_changed()
         else:
-            self._returned(node)
+            self._on_peer_returned(node)
 
-    def _returned(self, node: NodeId) -> None:
-        self.elections.nodes_changed()
+    def _on_peer_returned(self, node: NodeId) -> None:
+        self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
             if driver.peer_up(node):
                 self._greet(driver, node)
 
-    def down(self, now_ms: int, node: NodeId) -> None:
+    def on_peer_down(self, now_ms: int, node: NodeId) -> None:
         """Handles a lost connection to a peer: fails the requests forwarded to it, and wakes the affected
         groups."""
         if node in self._connected:
             self._journal.add(now_ms, "disconnected", peer=int(node))
         self._answer_lost(self._forwarding.peer_down(node))
         self.presence.peer_down(node)
-        self.elections.nodes_changed()
+        self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
             if driver.peer_down(node, self.presence.present):
                 self._groups.touch(driver)
 
-    def silent(self, node: NodeId) -> None:
+    def on_peer_silent(self, node: NodeId) -> None:
         """Handles a peer that is connected but has stopped sending. Groups that thereby lose their leader or
         their quorum are woken, or queued for an election. Requests that were forwarded to it fail, so that
         clients retry them."""
         self._answer_lost(self._forwarding.peer_silent(node))
-        self.elections.nodes_changed()
+        self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
             if driver.peer_silent(node, self.presence.present):
                 if driver.leads or driver.group == SYSTEM_GROUP:
@@ -133,14 +133,14 @@ class PeerChanges:
                 else:
                     self.elections.add(driver)
 
-    def heard(self, node: NodeId) -> None:
+    def on_peer_heard(self, node: NodeId) -> None:
         """Handles a silent peer that is sending again. Groups that it still leads follow it again, and groups
         that this node leads send it a heartbeat."""
         self._forwarding.peer_heard(node)
-        self.elections.nodes_changed()
+        self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
             if driver.peer_heard(node):
-                self.elections.closed(driver.group)
+                self.elections.discard_group(driver.group)
                 self._greet(driver, node)
 
     def _greet(self, driver: GroupDriver, node: NodeId) -> None:

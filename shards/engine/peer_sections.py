@@ -8,7 +8,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.dispatch import Dispatch
-from quorate.shards.engine.hung_disks import LAG_REPORTS, HungDisks
+from quorate.shards.engine.hung_disks import LAG_REPORT_REPLICA, HungDisks
 from quorate.shards.engine.presence import NO_REPLICA, Presence
 from quorate.shards.engine.snapshots.snapshots import Snapshots
 from quorate.shards.engine.snapshots.wire import decode_reply, decode_snapshot
@@ -17,8 +17,8 @@ from quorate.shards.replica.interfaces.surroundings import RandomSource, Shortag
 from quorate.shards.replica.messages.wire import (
     SECTION_HEADER_BYTES,
     SectionKind,
-    decode_beats,
-    raft_at,
+    decode_heartbeats,
+    decode_raft_at,
     section_end,
 )
 
@@ -49,35 +49,35 @@ class PeerSections:
     def take(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Handles all sections of a peer's frame. Raises ProtocolError or ValueError if it violates the
         protocol."""
-        at = 0
-        while at < len(payload):
-            begin, kind, end = at + SECTION_HEADER_BYTES, payload[at], section_end(payload, at)
+        offset = 0
+        while offset < len(payload):
+            begin, kind, end = offset + SECTION_HEADER_BYTES, payload[offset], section_end(payload, offset)
             if kind == SectionKind.RAFT:
-                group, message = raft_at(payload, begin, end)
-                self._step(node, group, message)
+                group, message = decode_raft_at(payload, begin, end)
+                self._deliver_to_replica(node, group, message)
             else:
-                self._section(now_ms, node, kind, payload[begin:end])
-            at = end
+                self._dispatch_section(now_ms, node, kind, payload[begin:end])
+            offset = end
 
-    def _section(self, now_ms: int, node: NodeId, kind: int, payload: bytes) -> None:
+    def _dispatch_section(self, now_ms: int, node: NodeId, kind: int, payload: bytes) -> None:
         if kind == SectionKind.HEARTBEATS:
             if not payload:
-                self._presence.lives(node)
-            for group, message in decode_beats(payload):
+                self._presence.on_sign_of_life(node)
+            for group, message in decode_heartbeats(payload):
                 if message.receiver == NO_REPLICA:
-                    self._presence.lacks_space(node, message)
-                elif message.receiver == LAG_REPORTS:
-                    self._hung_disks.reported(node, message)
+                    self._presence.on_shortage_report(node, message)
+                elif message.receiver == LAG_REPORT_REPLICA:
+                    self._hung_disks.on_lag_report(node, message)
                 else:
-                    self._step(node, group, message)
+                    self._deliver_to_replica(node, group, message)
         elif kind == SectionKind.SNAPSHOT:
-            self._snapshot(now_ms, node, payload)
+            self._on_snapshot_part(now_ms, node, payload)
         elif kind == SectionKind.SNAPSHOT_REPLY:
             self._snapshots.sender.on_reply(now_ms, node, decode_reply(payload))
         else:
-            self._dispatch.section(now_ms, node, kind, payload)
+            self._dispatch.on_section(now_ms, node, kind, payload)
 
-    def _step(self, node: NodeId, group: GroupId, message: Message) -> None:
+    def _deliver_to_replica(self, node: NodeId, group: GroupId, message: Message) -> None:
         driver = self._groups.all.get(group)
         if driver is not None and message.receiver == driver.replica.id:
             if driver.is_sidelined:
@@ -102,11 +102,11 @@ class PeerSections:
         of its own term: it cannot transfer the leadership before they are in its log.
         """
         if message.entries:
-            is_own = driver.leads and message.term == driver.replica.term
-            return self._disk.shortage == Shortage.SEVERE and not is_own
+            is_own_term = driver.leads and message.term == driver.replica.term
+            return self._disk.shortage == Shortage.SEVERE and not is_own_term
         return message.kind == MessageKind.TIMEOUT_NOW
 
-    def _snapshot(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+    def _on_snapshot_part(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         if self._disk.shortage:
             return  # The sender tries again later.
         group, message, part = decode_snapshot(payload)

@@ -17,9 +17,9 @@ from quorate.raftgroup.types import Config, Index, Message, MessageKind, Replica
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.surroundings import Shortage
-from quorate.shards.replica.messages.wire import SectionKind, encode_beat, section
+from quorate.shards.replica.messages.wire import SectionKind, encode_heartbeat, encode_section
 
-SIGN_OF_LIFE: Final = section(SectionKind.HEARTBEATS, b"")
+SIGN_OF_LIFE: Final = encode_section(SectionKind.HEARTBEATS, b"")
 """The message by which a node shows that it is alive: an empty HEARTBEATS section. Releases without
 quiescence ignore it."""
 NO_REPLICA: Final = ReplicaId(0)
@@ -27,9 +27,9 @@ NO_REPLICA: Final = ReplicaId(0)
 Older releases drop such a heartbeat."""
 
 
-def _shortage_report(shortage: int) -> bytes:
-    beat = Message(MessageKind.HEARTBEAT, NO_REPLICA, NO_REPLICA, Term(0), hint=Index(shortage))
-    return section(SectionKind.HEARTBEATS, encode_beat(SYSTEM_GROUP, beat))
+def _encode_shortage_report(shortage: int) -> bytes:
+    heartbeat = Message(MessageKind.HEARTBEAT, NO_REPLICA, NO_REPLICA, Term(0), hint=Index(shortage))
+    return encode_section(SectionKind.HEARTBEATS, encode_heartbeat(SYSTEM_GROUP, heartbeat))
 
 
 class Presence:
@@ -44,7 +44,7 @@ class Presence:
         self._config = context.settings.raft
         self.present: Final[set[NodeId]] = {context.node}
         """This node, and the peers that are connected and neither silent nor sidelined."""
-        self._silence: Final[dict[NodeId, int]] = {}
+        self._silent_ticks: Final[dict[NodeId, int]] = {}
         """The ticks since the last message from each connected peer. Only peers that have sent
         ``SIGN_OF_LIFE`` are tracked."""
         self._silent: Final[set[NodeId]] = set()
@@ -54,12 +54,12 @@ class Presence:
         """Sets a new election timeout and heartbeat interval. The time for which each peer has sent nothing
         is counted from zero again."""
         self._config = config
-        self._silence.update(dict.fromkeys(self._silence, 0))
+        self._silent_ticks.update(dict.fromkeys(self._silent_ticks, 0))
 
     def peer_up(self, node: NodeId) -> None:
         """Notes that a peer has connected, and resets the tracking of its silence."""
         self._silent.discard(node)
-        self._silence.pop(node, None)
+        self._silent_ticks.pop(node, None)
         self.update(node)
 
     def update(self, node: NodeId) -> None:
@@ -73,30 +73,30 @@ class Presence:
     def peer_down(self, node: NodeId) -> None:
         """Notes that the connection to a peer is lost, and forgets its silence and its disk shortage."""
         self.present.discard(node)
-        self._silence.pop(node, None)
-        self._disk.of_peers.pop(node, None)
+        self._silent_ticks.pop(node, None)
+        self._disk.peer_shortages.pop(node, None)
 
-    def heard(self, node: NodeId) -> bool:
+    def note_message(self, node: NodeId) -> bool:
         """Notes that a message came from a connected peer. Returns True if the peer had counted as failed
         until now, because it had sent nothing for an election timeout."""
-        if node in self._silence:
-            self._silence[node] = 0
+        if node in self._silent_ticks:
+            self._silent_ticks[node] = 0
             if node in self._silent:
                 self._silent.discard(node)
                 self.update(node)
                 return True
         return False
 
-    def lives(self, node: NodeId) -> None:
+    def on_sign_of_life(self, node: NodeId) -> None:
         """Handles ``SIGN_OF_LIFE``, the periodic message by which a peer shows that it is running. From now
         on, the peer counts as failed if it sends nothing for an election timeout."""
-        self._silence[node] = 0
-        self._disk.of_peers.pop(node, None)  # A peer that still lacks space reports that next.
+        self._silent_ticks[node] = 0
+        self._disk.peer_shortages.pop(node, None)  # A peer that still lacks space reports that next.
 
-    def lacks_space(self, node: NodeId, report: Message) -> None:
+    def on_shortage_report(self, node: NodeId, report: Message) -> None:
         """Records that a peer is short of disk space. ``report`` is a heartbeat message to the reserved
         replica id :data:`NO_REPLICA`, and its field ``hint`` says how severe the shortage is."""
-        self._disk.of_peers[node] = Shortage.LOW if report.hint == Shortage.LOW else Shortage.SEVERE
+        self._disk.peer_shortages[node] = Shortage.LOW if report.hint == Shortage.LOW else Shortage.SEVERE
 
     def tick(self, ticks: int) -> list[NodeId]:
         """Advances the time by ``ticks``, and tells all peers once per heartbeat interval that this node is
@@ -109,12 +109,12 @@ class Presence:
             for node in self._connected:
                 self._send(node, Priority.CONTROL, SIGN_OF_LIFE)
                 if self._disk.shortage:
-                    self._send(node, Priority.CONTROL, _shortage_report(self._disk.shortage))
-        silent: list[NodeId] = []
-        for node, before in self._silence.items():
-            self._silence[node] = before + ticks
-            if before + ticks >= config.election_ticks and node not in self._silent:
+                    self._send(node, Priority.CONTROL, _encode_shortage_report(self._disk.shortage))
+        newly_silent: list[NodeId] = []
+        for node, silent_ticks in self._silent_ticks.items():
+            self._silent_ticks[node] = silent_ticks + ticks
+            if silent_ticks + ticks >= config.election_ticks and node not in self._silent:
                 self._silent.add(node)
                 self.update(node)
-                silent.append(node)
-        return silent
+                newly_silent.append(node)
+        return newly_silent

@@ -27,7 +27,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, lookup_id_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_catalog_entry, lookup_id_query
 from quorate.primitives.wire.ids import GroupId, PrimitiveId
 from quorate.primitives.wire.records import (
     QUERY_OPERATION_AT,
@@ -46,10 +46,10 @@ from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendReq
 from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
-PROOF_MS: Final = 1000
+PROOF_TIMEOUT_MS: Final = 1000
 """How long the search for an open partition that confirms a name may take, at the default election timeout. A
 client waits 1.5 s for an answer."""
-LEAD_MS: Final = 50
+REFUSAL_DELAY_MS: Final = 50
 """How long a group's refusals are delayed after a proven answer. That answer must reach the client first, and
 may still have to pass an access check."""
 PROOFS_MAX: Final = 256
@@ -63,7 +63,7 @@ class _Proof:
     """The search for an open partition of one primitive. Finding one proves that a possibly stale catalog
     entry for the primitive is still valid."""
 
-    __slots__ = ("answer", "asked", "is_over", "lookups", "next", "partitions", "primitive")
+    __slots__ = ("answer", "is_over", "lookups", "next_partition", "partitions", "primitive", "unanswered")
 
     def __init__(self, primitive: PrimitiveId, partitions: int, answer: bytes) -> None:
         self.primitive: Final = primitive
@@ -71,9 +71,9 @@ class _Proof:
         self.answer: Final = answer
         self.lookups: Final[list[tuple[Origin, bytes]]] = []
         """The lookups that wait for the proof, each with the refusal that it gets if the proof fails."""
-        self.next = 0
+        self.next_partition = 0
         """The first partition that was not asked yet."""
-        self.asked: Final[set[int]] = set()
+        self.unanswered: Final[set[int]] = set()
         """The numbers of the unanswered reads."""
         self.is_over = False
 
@@ -110,11 +110,11 @@ class ProvenLookups:
         self._groups: Final = groups
         self._outbox: Final = outbox
         self._send_request: Final = send_request
-        self._new: Final[dict[GroupId, _Batch]] = {}
-        self._held: Final[dict[GroupId, deque[_Batch]]] = {}
-        self._asked: Final[dict[int, tuple[_Batch, _Proof]]] = {}
-        self._next = 0
-        self._proofs = 0
+        self._new_batches: Final[dict[GroupId, _Batch]] = {}
+        self._held_batches: Final[dict[GroupId, deque[_Batch]]] = {}
+        self._probes: Final[dict[int, tuple[_Batch, _Proof]]] = {}
+        self._last_number = 0
+        self._proof_count = 0
         self.due_ms = _NEVER_MS
         """The time at which :meth:`round` next has work, even if no request or answer arrives."""
 
@@ -132,14 +132,14 @@ class ProvenLookups:
         if origin.connection < 0 and not is_lookup:
             self._outbox.answer(origin, refusal)
             return
-        batch = self._new.get(driver.group)
+        batch = self._new_batches.get(driver.group)
         if batch is None:
-            batch = self._new[driver.group] = _Batch(driver.group)
+            batch = self._new_batches[driver.group] = _Batch(driver.group)
         self.due_ms = 0
-        proof = self._proof_for(batch, driver, record) if is_lookup else None
+        proof = self._get_or_create_proof(batch, driver, record) if is_lookup else None
         (batch.refusals if proof is None else proof.lookups).append((origin, refusal))
 
-    def _proof_for(self, batch: _Batch, driver: GroupDriver, record: bytes) -> _Proof | None:
+    def _get_or_create_proof(self, batch: _Batch, driver: GroupDriver, record: bytes) -> _Proof | None:
         """Returns the proof that a lookup must wait for, and creates it if necessary. Returns None if this
         replica has no catalog entry that a partition could confirm, or if too many proofs are in progress."""
         try:
@@ -152,47 +152,47 @@ class ProvenLookups:
         code, _, result = decode_answer(driver.applier.query(query))
         if code != Code.OK:
             return None
-        found = decode_found(result)
-        primitive = PrimitiveId(query.slot, found.revision)
+        entry = decode_catalog_entry(result)
+        primitive = PrimitiveId(query.slot, entry.revision)
         proof = batch.proofs.get(primitive)
-        if proof is None and found.partitions and self._proofs < PROOFS_MAX:
-            proof = _Proof(primitive, found.partitions, encode_answer(Code.OK, 0, result))
+        if proof is None and entry.partitions and self._proof_count < PROOFS_MAX:
+            proof = _Proof(primitive, entry.partitions, encode_answer(Code.OK, 0, result))
             batch.proofs[primitive] = proof
-            self._proofs += 1
+            self._proof_count += 1
         return proof
 
     def round(self, now_ms: int) -> None:
         """Starts the proofs for this round's lookups, and sends the refusals that need not wait any more.
         Call it after the round's last request."""
-        new = list(self._new.values())
-        self._new.clear()
-        for batch in new:
+        new_batches = list(self._new_batches.values())
+        self._new_batches.clear()
+        for batch in new_batches:
             driver = self._groups.get(batch.group)
             batch.due_ms = now_ms + int(
-                PROOF_MS * (1.0 if driver is None else driver.reads.follower.patience)
+                PROOF_TIMEOUT_MS * (1.0 if driver is None else driver.reads.follower.patience)
             )
-            self._held.setdefault(batch.group, deque()).append(batch)
+            self._held_batches.setdefault(batch.group, deque()).append(batch)
             for proof in batch.proofs.values():
                 self._probe(batch, proof)
         self.due_ms = _NEVER_MS
-        for group, batches in list(self._held.items()):
+        for group, batches in list(self._held_batches.items()):
             while batches and self._is_due(now_ms, batches[0]):
                 self._release(batches.popleft())
             if batches:
                 self.due_ms = min(self.due_ms, batches[0].due_ms)
             else:
-                del self._held[group]
+                del self._held_batches[group]
 
     def _is_due(self, now_ms: int, batch: _Batch) -> bool:
         if batch.is_searching and all(proof.is_over for proof in batch.proofs.values()):
             batch.is_searching = False
-            batch.due_ms = min(batch.due_ms, now_ms + (LEAD_MS if batch.has_proven else 0))
+            batch.due_ms = min(batch.due_ms, now_ms + (REFUSAL_DELAY_MS if batch.has_proven else 0))
         return now_ms >= batch.due_ms
 
     def _release(self, batch: _Batch) -> None:
         for proof in batch.proofs.values():
             if not proof.is_over:
-                self._end(batch, proof, is_proven=False)
+                self._end_proof(batch, proof, is_proven=False)
         for origin, refusal in batch.refusals:
             self._outbox.answer(origin, refusal)
 
@@ -200,9 +200,13 @@ class ProvenLookups:
         """Asks further partitions whether they are open. Ends the proof as failed once all partitions have
         been asked and have answered."""
         shard_map = self._cluster.shard_map
-        while shard_map is not None and proof.next < proof.partitions and len(proof.asked) < PROBES_MAX:
-            partition = proof.next
-            proof.next += 1
+        while (
+            shard_map is not None
+            and proof.next_partition < proof.partitions
+            and len(proof.unanswered) < PROBES_MAX
+        ):
+            partition = proof.next_partition
+            proof.next_partition += 1
             slot = slot_of_partition(shard_map.salt, proof.primitive, partition)
             if shard_map.group(slot) == batch.group:
                 continue
@@ -210,30 +214,30 @@ class ProvenLookups:
             # already open answers TYPE_MISMATCH.
             query = lookup_id_query(slot, shard_map.epoch(slot), proof.primitive.revision)
             probe = encode_query(query._replace(primitive=proof.primitive, partition=partition))
-            self._next += 1
-            self._asked[self._next] = batch, proof
-            proof.asked.add(self._next)
-            self._send_request(NodePart.PROOFS, self._next, shard_map.group(slot), probe)
-        if not proof.asked:
-            self._end(batch, proof, is_proven=False)
+            self._last_number += 1
+            self._probes[self._last_number] = batch, proof
+            proof.unanswered.add(self._last_number)
+            self._send_request(NodePart.PROOFS, self._last_number, shard_map.group(slot), probe)
+        if not proof.unanswered:
+            self._end_proof(batch, proof, is_proven=False)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Handles a partition's answer to whether it is open."""
-        asked = self._asked.pop(origin.request, None)
-        if asked is None:
+        probe = self._probes.pop(origin.request, None)
+        if probe is None:
             return
-        batch, proof = asked
-        proof.asked.discard(origin.request)
+        batch, proof = probe
+        proof.unanswered.discard(origin.request)
         if answer[0] == Code.TYPE_MISMATCH:
-            self._end(batch, proof, is_proven=True)
+            self._end_proof(batch, proof, is_proven=True)
         else:
             self._probe(batch, proof)
 
-    def _end(self, batch: _Batch, proof: _Proof, *, is_proven: bool) -> None:
+    def _end_proof(self, batch: _Batch, proof: _Proof, *, is_proven: bool) -> None:
         proof.is_over = True
-        self._proofs -= 1
-        for number in proof.asked:
-            del self._asked[number]
+        self._proof_count -= 1
+        for number in proof.unanswered:
+            del self._probes[number]
         if is_proven:
             batch.has_proven = True
             for origin, _ in proof.lookups:

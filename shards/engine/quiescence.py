@@ -19,7 +19,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 
 KEPT_MS: Final = 30_000
 """A quiesced group keeps its state in memory for this time after it was used."""
-RELEASED_A_TICK: Final = 1000
+RELEASE_CHECKS_PER_TICK: Final = 1000
 """The maximum number of quiesced groups that one tick checks for state to free."""
 
 
@@ -29,11 +29,11 @@ class Quiescence:
     def __init__(self, context: NodeContext, present: set[NodeId]) -> None:
         """``present`` is the set of this node and the peers that are up. The caller keeps it up to date."""
         self._groups: Final = context.groups
-        self._present: Final = present
+        self._up_nodes: Final = present
         self._tick_ms: Final = context.settings.tick_ms
         self._due: list[tuple[int, GroupId]] = []
         """A heap of (time, group): when each quiesced group's next timer or lease may expire."""
-        self._used: deque[tuple[int, GroupDriver]] = deque()
+        self._in_memory: deque[tuple[int, GroupDriver]] = deque()
         """Quiesced groups whose state is still in memory, with the time at which each quiesced."""
 
     def wake(self, now_ms: int, driver: GroupDriver) -> None:
@@ -41,37 +41,37 @@ class Quiescence:
         driver.wake(now_ms)
         self._groups.awake[driver.group] = driver
 
-    def settle(self, now_ms: int) -> None:
+    def quiesce_idle(self, now_ms: int) -> None:
         """Quiesces the idle groups. Call it before the ticks, which make leaders send heartbeats."""
         idle = [
             driver
             for driver in self._groups.awake.values()
-            if driver.may_quiesce(self._present) and driver.is_idle(now_ms)
+            if driver.may_quiesce(self._up_nodes) and driver.is_idle(now_ms)
         ]
         for driver in idle:
             del self._groups.awake[driver.group]
             driver.quiesce(now_ms)
             driver.note_time(now_ms)
-            self._wake_later(now_ms, driver)
+            self._schedule_wake(now_ms, driver)
             if driver.applying.opened is not None:
-                self._used.append((now_ms, driver))
+                self._in_memory.append((now_ms, driver))
 
     def release(self, now_ms: int) -> None:
         """Unloads from memory the state of groups that have been quiesced for some time, or that have applied
         nothing yet. Call it only while no write to the store is pending."""
-        used = self._used
-        for _ in range(min(len(used), RELEASED_A_TICK)):
-            since_ms, driver = used.popleft()
+        in_memory = self._in_memory
+        for _ in range(min(len(in_memory), RELEASE_CHECKS_PER_TICK)):
+            since_ms, driver = in_memory.popleft()
             if not driver.is_quiesced or driver.quiesced_since_ms != since_ms:
                 continue
             if driver.applying.applied_bytes and now_ms < since_ms + KEPT_MS:
-                used.append((since_ms, driver))
+                in_memory.append((since_ms, driver))
             else:
                 driver.applying.release()
                 if driver.applying.is_dirty:
-                    used.append((since_ms, driver))
+                    in_memory.append((since_ms, driver))
 
-    def _wake_later(self, now_ms: int, driver: GroupDriver) -> None:
+    def _schedule_wake(self, now_ms: int, driver: GroupDriver) -> None:
         due_ms = driver.due_ms()
         if due_ms is None:
             return
@@ -86,14 +86,14 @@ class Quiescence:
         """Returns the quiesced groups in which a timer or a lease is due to expire."""
         drivers: list[GroupDriver] = []
         while self._due and self._due[0][0] <= now_ms:
-            at_ms, group = heapq.heappop(self._due)
+            wake_ms, group = heapq.heappop(self._due)
             driver = self._groups.all.get(group)
-            if driver is None or driver.wakes_ms != at_ms:
+            if driver is None or driver.wakes_ms != wake_ms:
                 continue
             driver.wakes_ms = None
             if driver.is_quiesced:
                 if driver.is_idle(now_ms):
-                    self._wake_later(now_ms, driver)
+                    self._schedule_wake(now_ms, driver)
                 else:
                     drivers.append(driver)
         return drivers

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.router.wire.status import Counters
-from quorate.shards.engine.access.audit import Audit, Caller, note_quota
+from quorate.shards.engine.access.audit import Audit, Caller, audit_quota_refusal
 from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.access.control import AccessControl
 from quorate.shards.engine.admin.admin import Administration
@@ -15,8 +15,8 @@ from quorate.shards.engine.admin.audited_requests import AuditedRequests
 from quorate.shards.engine.admin.backup_admin import BackupAdministration
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
-from quorate.shards.engine.admin.observing import Observation
-from quorate.shards.engine.admin.pending_requests import UnderWay
+from quorate.shards.engine.admin.observing import DashboardQueries
+from quorate.shards.engine.admin.pending_requests import PendingRequests
 from quorate.shards.engine.admin.status import Status
 from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.context import NodeContext
@@ -28,7 +28,7 @@ from quorate.shards.engine.watches.node_watches import NodeWatches
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.surroundings import Process
 from quorate.shards.replica.messages.wire import SectionKind
-from quorate.shards.replica.telemetry.journal import Journal
+from quorate.shards.replica.telemetry.journal import RecentEvents
 
 
 class Serving:
@@ -43,7 +43,7 @@ class Serving:
         partitions: KnownPartitions,
         snapshots: Snapshots,
         jobs: Jobs,
-        journal: Journal,
+        journal: RecentEvents,
         process: Process,
         audit: Audit,
         measurements: Callable[[], Counters],
@@ -58,10 +58,14 @@ class Serving:
         not see callers that are idle."""
         clients = Clients(process.client)
         self._clients: Final = clients
-        context.outbox.over_quota = lambda number, text: note_quota(audit, clients.caller(number), text)
-        self.watches: Final = NodeWatches(context, routing.send, clients=clients, over=partitions.over)
+        context.outbox.over_quota = lambda number, text: audit_quota_refusal(
+            audit, clients.caller(number), text
+        )
+        self.watches: Final = NodeWatches(
+            context, routing.send, clients=clients, over=partitions.get_quota_refusals
+        )
         self.access: Final = AccessControl(
-            context, routing.send, route=routing.route, audit=audit, ask=self._ask
+            context, routing.send, route=routing.route, audit=audit, ask=self._send_admin_request
         )
         self._audited: Final = AuditedRequests(context.cluster, audit)
         status = Status(
@@ -74,7 +78,7 @@ class Serving:
             port_callers=self.port_callers,
             counters=measurements,
             snapshots=snapshots.describe,
-            differing=jobs.replica_comparisons.differing,
+            differing=jobs.replica_comparisons.list_differing_groups,
             is_ready=is_ready,
             wall_s=process.wall_s,
         )
@@ -88,21 +92,21 @@ class Serving:
             routing=routing,
             access=self.access,
             audit=audit,
-            administer=self._admin.frame,
-            watch=self.watches.frame,
+            administer=self._admin.on_frame,
+            watch=self.watches.on_frame,
             describe=status.describe,
             ask_hashes=jobs.state_hashes.ask,
             sections={
-                SectionKind.ADMIN: self._admin.section,
-                SectionKind.ADMIN_REPLY: self._admin.replied,
-                SectionKind.REPORT_ASK: jobs.balancer.asked,
-                SectionKind.REPORT: jobs.balancer.reported,
-                SectionKind.OBSTACLE: jobs.growth.reported,
+                SectionKind.ADMIN: self._admin.on_forwarded_request,
+                SectionKind.ADMIN_REPLY: self._admin.on_peer_reply,
+                SectionKind.REPORT_ASK: jobs.balancer.on_report_request,
+                SectionKind.REPORT: jobs.balancer.on_report,
+                SectionKind.OBSTACLE: jobs.growth.on_obstacle_report,
                 SectionKind.ROOM: lambda now_ms, node, payload: None,
-                SectionKind.SPARE: jobs.balancer.room_reported,
-                SectionKind.SPACE_REQUEST: snapshots.incoming_copies.requested,
-                SectionKind.GRANT: snapshots.outgoing_copies.answered,
-                SectionKind.DELAYS: jobs.balancer.delays_reported,
+                SectionKind.SPARE: jobs.balancer.on_room_report,
+                SectionKind.SPACE_REQUEST: snapshots.incoming_copies.on_space_request,
+                SectionKind.GRANT: snapshots.outgoing_copies.on_grant,
+                SectionKind.DELAYS: jobs.balancer.on_delays_report,
                 SectionKind.HASH: jobs.state_hashes.on_section,
             },
         )
@@ -113,29 +117,29 @@ class Serving:
         routing: Routing,
         snapshots: Snapshots,
         jobs: Jobs,
-        journal: Journal,
+        journal: RecentEvents,
         process: Process,
         status: Status,
     ) -> Administration:
         context = self._context
         node, cluster, groups, outbox = context.node, context.cluster, context.groups, context.outbox
-        under_way = UnderWay(
+        pending = PendingRequests(
             node=node,
             boot_id=context.boot_id,
             send_to_client=outbox.client,
             send_to_peer=outbox.peer,
             alarm=outbox.alarm,
-            audited=self._audited.answered,
+            audited=self._audited.on_reply,
         )
-        of_groups = GroupAdministration(
+        group_admin = GroupAdministration(
             node=node,
             touch=groups.touch,
             outbox=outbox,
-            backups=BackupAdministration(context, snapshots.backups, under_way),
-            wait=partial(under_way.wait, operation="session-end"),
-            reply=under_way.reply,
+            backups=BackupAdministration(context, snapshots.backups, pending),
+            wait=partial(pending.wait, operation="session-end"),
+            reply=pending.reply,
         )
-        of_cluster = ClusterAdministration(
+        cluster_admin = ClusterAdministration(
             node=node,
             cluster=cluster,
             connected_peers=context.connected_peers,
@@ -150,7 +154,7 @@ class Serving:
             forecast=jobs.balancer.forecast,
             wall_s=process.wall_s,
         )
-        observation = Observation(
+        observation = DashboardQueries(
             cluster=cluster,
             groups=groups.all,
             boot_id=context.boot_id,
@@ -158,7 +162,7 @@ class Serving:
             process=process,
             status=status.describe,
             journal=journal.describe,
-            busiest=outbox.counts.busiest.lately,
+            busiest=outbox.counts.busiest.recent_counts,
             connected_peers=context.connected_peers,
             note_cut=jobs.leaderships.note_cut,
         )
@@ -169,11 +173,11 @@ class Serving:
             connected_peers=context.connected_peers,
             next_nodes=routing.next_nodes,
             send_request=routing.send,
-            refusal=self.access.administration,
+            refusal=self.access.check_admin_request,
             audit=self._audited.begin,
-            under_way=under_way,
-            of_groups=of_groups,
-            of_cluster=of_cluster,
+            under_way=pending,
+            of_groups=group_admin,
+            of_cluster=cluster_admin,
             observation=observation,
         )
 
@@ -182,9 +186,9 @@ class Serving:
         access control send. Each key is a ``NodePart``: the number with which a component labels its
         requests."""
         return {
-            NodePart.ADMIN: self._admin.answered,
-            NodePart.WATCHES: self.watches.answered,
-            NodePart.ACCESS: self.access.answered,
+            NodePart.ADMIN: self._admin.on_answer,
+            NodePart.WATCHES: self.watches.on_answer,
+            NodePart.ACCESS: self.access.on_answer,
         }
 
     def tick(self, now_ms: int) -> None:
@@ -192,20 +196,22 @@ class Serving:
         self._admin.tick(now_ms)
         self.access.tick(now_ms)
 
-    def opened(self, connection: int, caller: Caller) -> None:
+    def on_client_opened(self, connection: int, caller: Caller) -> None:
         """Registers a client that has completed its handshake."""
         self._clients.callers[connection] = caller
-        self.access.opened(connection, caller)
+        self.access.on_opened(connection, caller)
 
-    def closed(self, connection: int) -> None:
+    def on_client_closed(self, connection: int) -> None:
         """Tells all parts that a client's connection has closed, so that they drop its state."""
-        self._clients.closed(connection)
-        self.access.closed(connection)
-        self._audited.closed(connection)
-        self._context.forwarding.closed(connection)
-        self._context.outbox.congestion.closed(self._context.node, connection)
-        self.watches.closed(connection)
+        self._clients.on_closed(connection)
+        self.access.on_closed(connection)
+        self._audited.on_connection_closed(connection)
+        self._context.forwarding.on_client_closed(connection)
+        self._context.outbox.congestion.on_closed(self._context.node, connection)
+        self.watches.on_connection_closed(connection)
 
-    def _ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:
+    def _send_admin_request(
+        self, operation: str, arguments: list[Any], on_reply: Callable[[int, bytes], object]
+    ) -> None:
         """Sends an admin request to a group's leader on this node's own behalf."""
-        self._admin.ask(operation, arguments, answered)
+        self._admin.ask(operation, arguments, on_reply)

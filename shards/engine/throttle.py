@@ -12,7 +12,7 @@ from typing import Final
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.replica.group.group_driver import GroupDriver
 
-LIMIT_AT_FIRST: Final = 16
+INITIAL_LIMIT: Final = 16
 LIMIT_MIN: Final = 16
 LIMIT_MAX: Final = 256
 """The upper bound of the adaptive limit on concurrent elections or leader announcements."""
@@ -27,7 +27,7 @@ announcement has completed."""
 class Ticket:
     """A group's permit to hold an election, or to announce its leader to a node."""
 
-    __slots__ = ("began_ms", "driver", "node", "served_ms")
+    __slots__ = ("began_ms", "completed_ms", "driver", "node")
 
     def __init__(self, driver: GroupDriver, node: NodeId | None, began_ms: int) -> None:
         self.driver: Final = driver
@@ -35,16 +35,16 @@ class Ticket:
         """The node to which the group has announced its leader, and whose reply it awaits; None for an
         election."""
         self.began_ms: Final = began_ms
-        self.served_ms = 0
+        self.completed_ms = 0
         """When the election or leader announcement completed; 0 until then."""
 
-    def is_served(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether the group's election or leader announcement is complete: the new leader has applied its
         predecessors' entries, or the node that got the announcement has replied."""
         driver = self.driver
         if self.node is not None:
-            return driver.leadership.has_answered(self.node)
-        return driver.applied_inherited
+            return driver.leadership.is_caught_up(self.node)
+        return driver.has_applied_inherited
 
 
 class Throttle:
@@ -55,7 +55,7 @@ class Throttle:
 
     def __init__(self) -> None:
         self.running: Final[dict[GroupId, Ticket]] = {}
-        self._limit = LIMIT_AT_FIRST
+        self._limit = INITIAL_LIMIT
         self._changed_ms = 0
         """When ``_limit`` was last changed."""
 
@@ -64,7 +64,7 @@ class Throttle:
         to ``node``."""
         self.running[driver.group] = Ticket(driver, node, now_ms)
 
-    def free(self, now_ms: int) -> int:
+    def release_finished(self, now_ms: int) -> int:
         """Stops counting the elections or leader announcements that are over, and returns how many more may
         start now."""
         is_full = len(self.running) >= self._limit
@@ -77,14 +77,14 @@ class Throttle:
         driver = ticket.driver
         if not driver.leads:
             return driver.replica.leader != 0 or ticket.node is not None
-        if not ticket.served_ms and ticket.is_served():
-            ticket.served_ms = now_ms
-            self._pace(now_ms, ticket, is_full=is_full)
+        if not ticket.completed_ms and ticket.is_complete():
+            ticket.completed_ms = now_ms
+            self._adjust_limit(now_ms, ticket, is_full=is_full)
         if ticket.node is not None and now_ms >= ticket.began_ms + LINGER_MS:
             return True  # The node may be down again, or may need a snapshot.
-        return driver.is_quiesced or (ticket.served_ms > 0 and now_ms >= ticket.served_ms + LINGER_MS)
+        return driver.is_quiesced or (ticket.completed_ms > 0 and now_ms >= ticket.completed_ms + LINGER_MS)
 
-    def _pace(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> None:
+    def _adjust_limit(self, now_ms: int, ticket: Ticket, *, is_full: bool) -> None:
         """Halves the concurrency limit if the election or leader announcement of ``ticket`` was slow. Doubles
         it if that work was quick and the limit was reached (``is_full``). Ignores work that began before the
         limit last changed."""

@@ -17,28 +17,28 @@ class Ticks:
     """The engine's tick clock. It says when a tick is due, and lets an idle node sleep through several ticks
     and handle them together."""
 
-    __slots__ = ("_at_ms", "_skipped", "_tick_ms", "are_new", "heartbeat_ticks", "number")
+    __slots__ = ("_next_tick_ms", "_skipped", "_tick_ms", "has_new_ticks", "heartbeat_ticks", "number")
 
     def __init__(self, now_ms: int, tick_ms: int, heartbeat_ticks: int) -> None:
         self._tick_ms: Final = tick_ms
         self.heartbeat_ticks = heartbeat_ticks
-        self._at_ms = now_ms + tick_ms
+        self._next_tick_ms = now_ms + tick_ms
         self._skipped = 0
         """How many of the next ticks the node sleeps through."""
         self.number = 0
         """The number of the next tick. All groups led here send heartbeats at the same ticks, in one section
         for each peer."""
-        self.are_new = False
+        self.has_new_ticks = False
         """Whether a tick has passed since :meth:`plan_sleep`."""
 
-    def due(self, now_ms: int) -> int:
+    def take_due(self, now_ms: int) -> int:
         """Returns how many ticks have become due since the last call, and schedules the next tick."""
-        if now_ms < self._at_ms:
+        if now_ms < self._next_tick_ms:
             return 0
-        ticks = (now_ms - self._at_ms) // self._tick_ms + 1
-        self._at_ms += ticks * self._tick_ms
+        ticks = (now_ms - self._next_tick_ms) // self._tick_ms + 1
+        self._next_tick_ms += ticks * self._tick_ms
         self._skipped = 0
-        self.are_new = True
+        self.has_new_ticks = True
         return ticks
 
     def count(self) -> None:
@@ -49,11 +49,11 @@ class Ticks:
         """Decides how many ticks the node may sleep through. Call it after the round that handled the last
         ticks. ``is_idle``: there is nothing to do but heartbeats. ``leads``: this node leads a group, and
         must wake to send heartbeats; otherwise it wakes only if expected heartbeats do not arrive."""
-        self.are_new = False
+        self.has_new_ticks = False
         self._skipped = 0
         if is_idle:
-            passed = self.number % self.heartbeat_ticks
-            ticks = self.heartbeat_ticks - 1 - passed if leads else self.heartbeat_ticks + 1
+            since_heartbeat = self.number % self.heartbeat_ticks
+            ticks = self.heartbeat_ticks - 1 - since_heartbeat if leads else self.heartbeat_ticks + 1
             self._skipped = min(ticks, SLEPT_TICKS_MAX)
 
     def end_sleep(self) -> None:
@@ -70,4 +70,4 @@ class Ticks:
     @property
     def wake_ms(self) -> int:
         """The time of the next tick for which the node must wake up, even if no event arrives."""
-        return self._at_ms + self._skipped * self._tick_ms
+        return self._next_tick_ms + self._skipped * self._tick_ms

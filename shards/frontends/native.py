@@ -19,7 +19,7 @@ import trio
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.dialing import limit_silence
+from quorate.router.links.dialing import set_dead_peer_timeout
 from quorate.router.links.link import ByteLink, LinkLost, SocketLink
 from quorate.router.links.memorylink import memory_pair
 from quorate.router.links.network import SYSTEM, Poller, Transfer
@@ -50,15 +50,15 @@ from quorate.shards.engine.access.standing import BAD_TOKEN, Cause, Denial
 from quorate.shards.frontends.gate.connection_limits import UNREAD_BYTES_MAX, UNREAD_S
 from quorate.shards.frontends.gate.door import Door, Entrance, Visit
 from quorate.shards.frontends.gate.gate import LOCAL_CALLER, Denied
-from quorate.shards.frontends.gate.on_behalf import introduced
+from quorate.shards.frontends.gate.on_behalf import caller_from_hello
 from quorate.shards.logs import log
 from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
-from quorate.shards.runtime.process.faults import Contained, run_contained
+from quorate.shards.runtime.process.faults import ErrorBoundary, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 """If a client leaves more answers than this unread, its connection is closed."""
-DISMISSED_AT_ONCE: Final = 100
+DISMISS_BATCH_SIZE: Final = 100
 DISMISS_PAUSE_S: Final = 0.1
 DISMISS_S: Final = 15.0
 """A stopping node closes 1,000 client connections a second. After this time it closes all remaining ones at
@@ -66,9 +66,9 @@ once, since the deployment files allow only 25 or 30 seconds for stopping."""
 _SMALL_BYTES: Final = 4096
 """Answers up to this size skip the congestion check when they are sent. They pile up only as fast as requests
 arrive, and the node stops reading the requests of a congested client."""
-_WHAT: Final = "a client's connection"
+_ERROR_CONTEXT: Final = "a client's connection"
 _STOPPING: Final = "the node is stopping"
-_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "unavailable"}
+_DENIAL_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "unavailable"}
 """The protocol's code for each denial that is not ``DENIED``."""
 
 
@@ -162,14 +162,14 @@ class ClientServer:
         self._is_peer: Final = is_peer
         self._clients: Final[dict[int, _Client]] = {}
         """The connections that have completed their handshake and that the node has not ended yet."""
-        self._open: Final[dict[int, _Client]] = {}
+        self._open_clients: Final[dict[int, _Client]] = {}
         """All connections that are not closed."""
-        self._next = 0
+        self._connection_counter = 0
         self._last_welcome: tuple[Welcome | None, bytes] = None, b""
         """The last WELCOME message and its encoded frame, cached because most clients get the same one."""
         self.refused: Final = door.refused
         self._nursery: trio.Nursery | None = None
-        self._accepting: Final = trio.CancelScope()
+        self._accept_scope: Final = trio.CancelScope()
 
     def name_of(self, connection: int) -> str:
         """The name that a client has given; empty if its connection is closed."""
@@ -188,23 +188,23 @@ class ClientServer:
         client = self._clients.get(connection)
         if client is not None:
             try:
-                sent = client.protocol.sending_all(frames)
+                sent = client.protocol.prepare_send_all(frames)
                 if sent:
                     client.link.send(sent)
                     if len(sent) > _SMALL_BYTES and client.link.queued_bytes > CONGESTED_BYTES:
-                        self._await_reader(client)
+                        self._mark_congested(client)
             except Exception as error:
                 self._fail(client, error)
 
-    def finish(self, connection: int) -> None:
+    def mark_restore_done(self, connection: int) -> None:
         """Closes a connection. Earlier frames are still delivered, unless the client does not read them."""
         client = self._clients.pop(connection, None)
         if client is not None:
-            with Contained(_WHAT, partial(self._close, client)):
+            with ErrorBoundary(_ERROR_CONTEXT, partial(self._close, client)):
                 if client.link.queued_bytes:
                     client.link.close()
                 else:
-                    client.link.finish()
+                    client.link.mark_restore_done()
 
     # --- Tasks --------------------------------------------------------------------------------------
 
@@ -217,13 +217,13 @@ class ClientServer:
             self._nursery = nursery
             task_status.started()
             try:
-                entrance = Entrance(self._accept, _refusal, self._transfer, self._poller)
-                with self._accepting:
+                entrance = Entrance(self._accept, _encode_denial, self._transfer, self._poller)
+                with self._accept_scope:
                     await self.door.run(listeners, entrance)
                 await trio.sleep_forever()
             finally:
                 self._nursery = None
-                for client in list(self._open.values()):
+                for client in list(self._open_clients.values()):
                     self._close(client, _STOPPING)
 
     async def dismiss(self) -> None:
@@ -232,13 +232,13 @@ class ClientServer:
 
         Thousands of clients that reconnect at once wait for one another, and their leases run out meanwhile.
         """
-        waiting = list(self._open.values())
+        remaining = list(self._open_clients.values())
         with trio.move_on_after(DISMISS_S):
-            while len(waiting) > DISMISSED_AT_ONCE:
-                self._accepting.cancel()  # Otherwise dismissed clients could come back to this node.
+            while len(remaining) > DISMISS_BATCH_SIZE:
+                self._accept_scope.cancel()  # Otherwise dismissed clients could come back to this node.
                 await trio.sleep(DISMISS_PAUSE_S)
-                for _ in range(DISMISSED_AT_ONCE):
-                    self._close(waiting.pop(), _STOPPING)
+                for _ in range(DISMISS_BATCH_SIZE):
+                    self._close(remaining.pop(), _STOPPING)
 
     def connect(self, caller: Caller = LOCAL_CALLER) -> ByteLink:
         """Opens a connection inside this process, without a network, and returns the client's end. Raises
@@ -246,10 +246,10 @@ class ClientServer:
         has all permissions."""
         if self._nursery is None:
             raise ConnectionRefusedError("the node is not running")
-        near, far = memory_pair(far_bytes_max=CLIENT_QUEUE_BYTES_MAX)
-        self._start(far.close, far.run)
-        self._serve_inside(far, caller)
-        return near
+        client_end, server_end = memory_pair(far_bytes_max=CLIENT_QUEUE_BYTES_MAX)
+        self._start_task(server_end.close, server_end.run)
+        self._serve_local(server_end, caller)
+        return client_end
 
     def serve(self, connected: socket.socket) -> None:
         """Serves the client at the other end of a socket, and closes the socket in the end. The socket may be
@@ -259,28 +259,28 @@ class ClientServer:
             connected.close()
             raise ConnectionRefusedError("the node is not running")
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(connected))
-        limit_silence(stream)
-        self._serve_inside(self._link(stream, self._transfer), LOCAL_CALLER)
+        set_dead_peer_timeout(stream)
+        self._serve_local(self._make_link(stream, self._transfer), LOCAL_CALLER)
 
-    def _link(self, stream: Any, transfer: Transfer) -> SocketLink:
+    def _make_link(self, stream: Any, transfer: Transfer) -> SocketLink:
         link = SocketLink(
             stream,
             transfer,
             queue_bytes_max=CLIENT_QUEUE_BYTES_MAX,
             poller=self._poller,
-            start=lambda run: self._start(link.close, run),
+            start=lambda run: self._start_task(link.close, run),
         )
         return link
 
     def _accept(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
         session = transfer.session if isinstance(transfer, TlsTransfer) else None
-        self._serve(self._link(stream, transfer), visit, session)
+        self._serve(self._make_link(stream, transfer), visit, session)
 
-    def _serve_inside(self, link: ByteLink, caller: Caller) -> None:
+    def _serve_local(self, link: ByteLink, caller: Caller) -> None:
         try:
             visit = self.door.enter(caller, lambda denial: link.close())
         except Denied as denied:
-            link.send(_refusal(denied.denial))
+            link.send(_encode_denial(denied.denial))
             link.close()
         else:
             self._serve(link, visit, None)
@@ -289,34 +289,41 @@ class ClientServer:
 
     def _serve(self, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
         """Serves a client until the connection ends."""
-        client = self._open[self._next] = _Client(self._next, link, visit, session)
-        self._next += 1
+        client = self._open_clients[self._connection_counter] = _Client(
+            self._connection_counter, link, visit, session
+        )
+        self._connection_counter += 1
         visit.end = partial(self._deny, client)
         if self._nursery is None:  # The node is stopping.
             self._close(client)
         else:
-            self._receive(client)
+            self._start_receiving(client)
 
-    def _receive(self, client: _Client) -> None:
+    def _start_receiving(self, client: _Client) -> None:
         """Starts handling the data that arrives on the client's connection."""
-        take, ended = partial(self._take, client), partial(self._ended, client)
+        on_data, on_end = partial(self._on_data, client), partial(self._on_receive_end, client)
         if client.link.is_lost:
             self._close(client)
-        elif not client.link.watch(take, ended):
-            self._start(partial(self._close, client), self._wait, client.link, take, ended)
+        elif not client.link.watch(on_data, on_end):
+            self._start_task(
+                partial(self._close, client), self._receive_in_task, client.link, on_data, on_end
+            )
 
-    async def _wait(
-        self, link: ByteLink, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    async def _receive_in_task(
+        self,
+        link: ByteLink,
+        on_data: Callable[[bytes], bool],
+        on_end: Callable[[BaseException | None], object],
     ) -> None:
-        """Passes received data to ``take`` from a task, for links that the poller cannot watch. Calls
-        ``ended`` if the link is lost."""
+        """Passes received data to ``on_data`` from a task, for links that the poller cannot watch. Calls
+        ``on_end`` if the link is lost."""
         try:
-            await link.receive_into(take)
+            await link.receive_into(on_data)
         except LinkLost as lost:
-            ended(lost)
+            on_end(lost)
 
-    def _ended(self, client: _Client, error: BaseException | None) -> None:
-        """Handles the end of receiving on a connection. ``error`` is None if :meth:`_take` asked to stop;
+    def _on_receive_end(self, client: _Client, error: BaseException | None) -> None:
+        """Handles the end of receiving on a connection. ``error`` is None if :meth:`_on_data` asked to stop;
         that method has then already closed or paused the connection."""
         if isinstance(error, LinkLost):
             self._close(client)
@@ -325,25 +332,25 @@ class ClientServer:
 
     def _fail(self, client: _Client, error: BaseException) -> None:
         """Logs an unexpected error on a connection, and closes the connection."""
-        with Contained(_WHAT, partial(self._close, client)):
+        with ErrorBoundary(_ERROR_CONTEXT, partial(self._close, client)):
             raise error
 
     def _close(self, client: _Client, why: str = "the node has had an error; see its log") -> None:
         """Closes a connection; repeated calls do nothing. A client that is still being served gets a GOODBYE
         frame with ``why``."""
         connection, link = client.connection, client.link
-        if self._open.pop(connection, None) is None:
+        if self._open_clients.pop(connection, None) is None:
             return
         is_served = self._clients.pop(connection, None) is not None
         if is_served and client.protocol.is_open and not link.is_lost:
-            link.send(client.protocol.sending(encode_control(FrameKind.GOODBYE, [why])))
+            link.send(client.protocol.prepare_send(encode_control(FrameKind.GOODBYE, [why])))
         self._engine.client_closed(connection)
         self._wake()
         link.close()
         client.session = None
         self.door.leave(client.visit)
 
-    def _take(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
+    def _on_data(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
         """Handles received data. If given, ``greet`` is called first, to answer a HELLO that had to wait for
         authentication. Returns False if receiving must stop for now."""
         link, protocol = client.link, client.protocol
@@ -362,28 +369,28 @@ class ClientServer:
             self._deny(client, denied.denial)
             return False
         except _NotServing as refusal:
-            link.send(protocol.sending(encode_refused("unavailable", str(refusal))))
+            link.send(protocol.prepare_send(encode_refused("unavailable", str(refusal))))
             self._close(client)
             return False
         self._wake()
         if link.queued_bytes > UNREAD_BYTES_MAX:
             client.is_paused = True
-            self._await_reader(client)
+            self._mark_congested(client)
             return False
         return True
 
     def _deny(self, client: _Client, denial: Denial) -> None:
         """Ends a connection that the gate refuses."""
         if client.protocol.state is not State.CLOSED:
-            client.link.send(client.protocol.sending(_refusal(denial)))
+            client.link.send(client.protocol.prepare_send(_encode_denial(denial)))
         self._close(client)
 
-    def _start(
+    def _start_task(
         self, end: Callable[[], object], work: Callable[..., Awaitable[None]], *arguments: object
     ) -> None:
         """Starts a task for one connection. If the task fails, ``end`` is called to close the connection."""
         if self._nursery is not None:  # Without a nursery, the node is stopping.
-            self._nursery.start_soon(run_contained, _WHAT, end, work, arguments)
+            self._nursery.start_soon(run_contained, _ERROR_CONTEXT, end, work, arguments)
 
     def _identify(self, client: _Client, hello: Hello) -> bool:
         """Authenticates a HELLO and answers it. Returns False if the gate cannot decide at once; a task then
@@ -394,26 +401,28 @@ class ClientServer:
         is_from_node = (
             bool(hello.caller_address) and gate.credentials is None and self._is_peer(visit.shown.address)
         )
-        visit.shown, token = introduced(visit.shown, hello, is_from_node)
-        found = gate.look(visit.shown, token)
-        if found is None:
-            self.door.weigh(visit, client.protocol.buffered_bytes)
-            self._start(partial(self._close, client), self._check, client, hello, token)
+        visit.shown, token = caller_from_hello(visit.shown, hello, is_from_node)
+        decision = gate.look(visit.shown, token)
+        if decision is None:
+            self.door.set_buffered_bytes(visit, client.protocol.buffered_bytes)
+            self._start_task(partial(self._close, client), self._authenticate_later, client, hello, token)
             return False
-        self._greet(client, hello, token, found)
+        self._greet(client, hello, token, decision)
         return True
 
-    async def _check(self, client: _Client, hello: Hello, token: str) -> None:
+    async def _authenticate_later(self, client: _Client, hello: Hello, token: str) -> None:
         """Waits for the gate's decision about a HELLO, answers it, and resumes receiving."""
-        found = await self.door.decide(client.visit, client.visit.shown, token)
-        if found is not None and self._take(client, b"", partial(self._greet, client, hello, token, found)):
-            self._receive(client)
+        decision = await self.door.decide(client.visit, client.visit.shown, token)
+        if decision is not None and self._on_data(
+            client, b"", partial(self._greet, client, hello, token, decision)
+        ):
+            self._start_receiving(client)
 
-    def _await_reader(self, client: _Client) -> None:
+    def _mark_congested(self, client: _Client) -> None:
         if not client.is_congested:
             client.is_congested = True
             self._engine.client_congested(client.connection, True)
-            self._start(partial(self._close, client), self._drain, client)
+            self._start_task(partial(self._close, client), self._drain, client)
 
     async def _drain(self, client: _Client) -> None:
         """Waits until a client has read its answers, then resumes the connection. Closes the connection if
@@ -421,7 +430,7 @@ class ClientServer:
         link = client.link
         while unread := link.queued_bytes:
             with trio.move_on_after(self._unread_s):
-                await link.drained()
+                await link.wait_drained()
             if link.queued_bytes >= unread:
                 text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
                 log.warning("client connection closed", reason=text)
@@ -430,8 +439,8 @@ class ClientServer:
         was_paused, client.is_paused, client.is_congested = client.is_paused, False, False
         self._engine.client_congested(client.connection, False)
         self._wake()
-        if was_paused and client.connection in self._open:
-            self._receive(client)
+        if was_paused and client.connection in self._open_clients:
+            self._start_receiving(client)
 
     def _refuse_protocol(self, client: _Client, error: ProtocolError) -> None:
         self.refused.note_failed(client.visit.shown.address, str(error), client.visit.shown.user)
@@ -439,33 +448,33 @@ class ClientServer:
         client.link.send(encode_refused(code, str(error)))
         self._close(client)
 
-    def _greet(self, client: _Client, hello: Hello, token: str, found: Caller | Denial) -> None:
+    def _greet(self, client: _Client, hello: Hello, token: str, decision: Caller | Denial) -> None:
         """Answers a HELLO according to the gate's decision: the identified caller, or a denial."""
         visit, shard_map = client.visit, self._engine.shard_map
         # Before the cluster has formed, the node knows no tokens either, so ignore the gate's decision.
         if shard_map is None:
             raise _NotServing("the cluster has not formed yet")
-        if isinstance(found, Denial):
-            raise self.door.refuse(visit, found, token)
-        if token and not found.token:
+        if isinstance(decision, Denial):
+            raise self.door.refuse(visit, decision, token)
+        if token and not decision.token:
             log.warning(
                 "client served although access control would refuse it",
-                host=found.address,
+                host=decision.address,
                 reason=BAD_TOKEN.text,
             )
-        self.door.admit(visit, found, visit.end)
+        self.door.admit(visit, decision, visit.end)
         if self._refusal is not None and (reason := self._refusal(hello)):
             raise _NotServing(reason)
-        self._welcome(client, hello, shard_map)
-        client.caller = found
-        self._engine.client_opened(client.connection, found)
+        self._send_welcome(client, hello, shard_map)
+        client.caller = decision
+        self._engine.client_opened(client.connection, decision)
         if client.session is not None:
             client.session.trust()
 
-    def _welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
+    def _send_welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
         protocol, offered = client.protocol, self._capabilities
         if SPARE in hello.capabilities.features:
-            self.door.take_spare(client.visit)
+            self.door.mark_spare(client.visit)
             offered = with_spare(offered)
         protocol.negotiated = negotiate(hello.capabilities, offered)
         welcome = Welcome(
@@ -478,17 +487,17 @@ class ClientServer:
         )
         if self._last_welcome[0] != welcome:
             self._last_welcome = welcome, encode_welcome(welcome)
-        client.link.send(protocol.sending(self._last_welcome[1]))
+        client.link.send(protocol.prepare_send(self._last_welcome[1]))
         client.name = hello.name
         self._clients[client.connection] = client
 
 
-def _refusal(denial: Denial) -> bytes:
+def _encode_denial(denial: Denial) -> bytes:
     """Returns the REFUSED frame for a client that the gate denies."""
     # Report a protocol error, since retrying with another token cannot fix a certificate.
     if denial.cause == Cause.CERTIFICATE and denial.text != REVOKED:
         return encode_refused("protocol", denial.text)
-    return encode_refused(_CODES.get(denial.cause, DENIED), denial.text)
+    return encode_refused(_DENIAL_CODES.get(denial.cause, DENIED), denial.text)
 
 
 class _NotServing(Exception):

@@ -29,21 +29,27 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.types.machine.loading import known_versions
-from quorate.router.addresses import counted_host
-from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.addresses import connection_count_key
+from quorate.router.links.dialing import format_os_error, set_dead_peer_timeout
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
 from quorate.shards.frontends.gate.connection_limits import ConnectionLimit
 from quorate.shards.frontends.gate.relayed import label_of
 from quorate.shards.logs import log
-from quorate.shards.runtime.process.certificate import hosts_of, is_named
-from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.runtime.process.certificate import certificate_hosts, is_host_covered
+from quorate.shards.runtime.process.config import (
+    Address,
+    NodeConfig,
+    StartError,
+    format_host_port,
+    parse_host_port,
+)
 from quorate.shards.runtime.process.listeners import Listeners, reachable_address
 from quorate.shards.storage.database.journal import Report
 from quorate.shards.storage.database.ports import Ports, etcd_service
 from quorate.shards.storage.database.reports import active_report
-from quorate.shards.storage.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+from quorate.shards.storage.database.roles import ACTIVE, REPORT_INTERVAL_MS, STANDBY, Roles
 
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 """How often a standby checks which process is active, and tries again to reach it."""
 DIAL_S: Final = 1.0
 SLOW_S: Final = 1.0
@@ -51,27 +57,27 @@ SLOW_S: Final = 1.0
 _CHUNK_BYTES: Final = 256 << 10
 
 
-def _services(config: NodeConfig) -> dict[str, Address]:
+def _service_addresses(config: NodeConfig) -> dict[str, Address]:
     """Returns the process's listen addresses, by service name."""
-    found = {etcd_service(namespace): address for address, namespace in config.etcd}
-    found.update((name, one) for name, one in (("grpc", config.grpc), ("clients", config.listen)) if one)
-    return found
+    addresses = {etcd_service(namespace): address for address, namespace in config.etcd}
+    addresses.update((name, one) for name, one in (("grpc", config.grpc), ("clients", config.listen)) if one)
+    return addresses
 
 
 def describe_ports(config: NodeConfig) -> str:
     """Describes this process's ports as JSON, so that standbys can relay to them. Raises
     :class:`StartError`."""
-    ports = {name: reachable_address(config, address) for name, address in _services(config).items()}
-    ports["clients"] = address_text(config.advertise)
+    ports = {name: reachable_address(config, address) for name, address in _service_addresses(config).items()}
+    ports["clients"] = format_host_port(config.advertise)
     for address, namespace in config.etcd_settings.advertise:
-        ports[etcd_service(namespace, is_advertised=True)] = address_text(address)
+        ports[etcd_service(namespace, is_advertised=True)] = format_host_port(address)
     try:
-        hosts = None if config.tls is None else hosts_of(config.tls)
+        hosts = None if config.tls is None else certificate_hosts(config.tls)
     except ValueError as error:
         raise StartError(str(error)) from error
     flags = {"--allow-plaintext": config.allows_plaintext, "--allow-token-only": config.accepts_tokens}
-    allows = tuple(flag for flag, is_given in flags.items() if is_given and hosts is not None)
-    return Ports(ports, hosts, secrets.token_bytes(16), allows=allows).encode()
+    lax_flags = tuple(flag for flag, is_given in flags.items() if is_given and hosts is not None)
+    return Ports(ports, hosts, secrets.token_bytes(16), allows=lax_flags).encode()
 
 
 def describe_machines() -> tuple[str, ...]:
@@ -86,46 +92,48 @@ class RelayedConnections:
     came before. So if it needs room, it closes the connection that has waited longest for its client to read.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most: Final = most
-        self._hosts: Final = ConnectionLimit(most - most // 10)
+    def __init__(self, connections_max: int) -> None:
+        self._connections_max: Final = connections_max
+        self._host_limit: Final = ConnectionLimit(connections_max - connections_max // 10)
         """The limit for one client host. The standby needs its own, because the active process's limit for
         one address is above the standby's total."""
-        self._taken: Final[dict[trio.CancelScope, str]] = {}
+        self._host_by_scope: Final[dict[trio.CancelScope, str]] = {}
         """The client's host, for each relayed connection."""
-        self._unread: Final[dict[trio.CancelScope, float]] = {}
+        self._blocked_since: Final[dict[trio.CancelScope, float]] = {}
         """For each connection that waits for its client to read: when the wait began. The longest wait comes
         first."""
 
     def has_room(self) -> bool:
         """Returns whether there is room for another connection. May close a slow client's connection to make
         room."""
-        return len(self._taken) < self._most or self._make_room()
+        return len(self._host_by_scope) < self._connections_max or self._make_room()
 
     def take(self, scope: trio.CancelScope, host: str) -> bool:
         """Registers a connection. Returns False if its host has too many connections."""
-        while not self._hosts.take(host):
+        while not self._host_limit.take(host):
             if not self._make_room(host):
                 return False
-        self._taken[scope] = host
+        self._host_by_scope[scope] = host
         return True
 
     def release(self, scope: trio.CancelScope) -> None:
         """Forgets a connection that has ended. Repeated calls do nothing."""
-        self._unread.pop(scope, None)
-        if scope in self._taken:
-            self._hosts.release(self._taken.pop(scope))
+        self._blocked_since.pop(scope, None)
+        if scope in self._host_by_scope:
+            self._host_limit.release(self._host_by_scope.pop(scope))
 
     async def send(self, scope: trio.CancelScope, client: trio.abc.SendStream, data: bytes) -> None:
         """Sends data to the client of a connection."""
-        if scope in self._taken:
-            self._unread[scope] = trio.current_time()
+        if scope in self._host_by_scope:
+            self._blocked_since[scope] = trio.current_time()
         await client.send_all(data)
-        self._unread.pop(scope, None)
+        self._blocked_since.pop(scope, None)
 
     def _make_room(self, host: str = "") -> bool:
-        slowest = next((scope for scope in self._unread if host in ("", self._taken[scope])), None)
-        if slowest is None or trio.current_time() < self._unread[slowest] + SLOW_S:
+        slowest = next(
+            (scope for scope in self._blocked_since if host in ("", self._host_by_scope[scope])), None
+        )
+        if slowest is None or trio.current_time() < self._blocked_since[slowest] + SLOW_S:
             return False
         slowest.cancel()
         self.release(slowest)
@@ -135,17 +143,25 @@ class RelayedConnections:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_listeners", "_lowest_heads", "_own", "_relayed", "_roles", "_warned")
+    __slots__ = (
+        "_config",
+        "_last_warnings",
+        "_listeners",
+        "_lowest_heads",
+        "_own_addresses",
+        "_relayed",
+        "_roles",
+    )
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
         self._roles: Final = roles
-        self._own: Final = Ports.decode(roles.settings.ports).addresses
+        self._own_addresses: Final = Ports.decode(roles.settings.ports).addresses
         self._listeners: Final[dict[Address, Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         # Each connection takes two descriptors, and the cache needs some.
         self._relayed: Final = RelayedConnections(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
-        self._warned: Final[dict[str, str]] = {}
+        self._last_warnings: Final[dict[str, str]] = {}
         self._lowest_heads: Final[dict[bytes, int]] = {}
         """By cluster: the lowest journal head that this standby has seen. A record after it proves that its
         writer is alive and uses this database."""
@@ -161,10 +177,10 @@ class StandbyPorts(SystemNetwork):
     async def run(self) -> None:
         """Serves the ports until cancelled, and leaves them open."""
         async with trio.open_nursery() as nursery:
-            for name, address in _services(self._config).items():
+            for name, address in _service_addresses(self._config).items():
                 nursery.start_soon(self._serve, name, address)
 
-    def _target(self, name: str) -> str | None:
+    def _relay_target(self, name: str) -> str | None:
         """Returns the active process's address for the service ``name``. Returns an empty string if
         connections should wait for a takeover, and None if the port should refuse them so that clients try
         another address."""
@@ -173,21 +189,21 @@ class StandbyPorts(SystemNetwork):
             return None
         if active is None or roles.role == ACTIVE:
             return ""
-        told = Ports.decode(active.ports)
-        address, hosts = told.addresses.get(name), told.hosts
+        active_ports = Ports.decode(active.ports)
+        address, hosts = active_ports.addresses.get(name), active_ports.hosts
         own_host = self._config.advertise[0]
-        if address == self._own[name]:
+        if address == self._own_addresses[name]:
             # The report may come from an earlier run of this process.
-            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:
-                return "" if active.silent_ms > 2 * LOOK_MS else None
+            if active.silent_ms > REPORT_INTERVAL_MS or active.name == roles.settings.name:
+                return "" if active.silent_ms > 2 * REPORT_INTERVAL_MS else None
             reason = f"it has the same address, {address}; give each process its own --advertise"
-        elif address is None or text_address(address) is None:
+        elif address is None or parse_host_port(address) is None:
             reason = "it names no such port"
         elif (hosts is None) != (self._config.tls is None):
             reason = "only one of the two uses TLS"
-        elif more := set(told.allows) - set(Ports.decode(roles.settings.ports).allows):
-            reason = f"it has {' and '.join(sorted(more))}, and so would let in clients that this one refuses"
-        elif hosts is not None and not is_named(own_host, hosts):
+        elif extra_flags := set(active_ports.allows) - set(Ports.decode(roles.settings.ports).allows):
+            reason = f"it has {' and '.join(sorted(extra_flags))}, and so would let in clients that this one refuses"
+        elif hosts is not None and not is_host_covered(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:
             return address if self._has_written(active) else ""
@@ -214,37 +230,39 @@ class StandbyPorts(SystemNetwork):
         """Relays the connections of one service until cancelled. They survive a database outage, but are
         closed at a takeover: otherwise a frozen process would hold them open."""
         while True:
-            active = self._active_id()
-            async with trio.open_nursery() as passed:
-                while self._active_id() == active:
-                    await self._listen(name, address, active, passed.start_soon)
-                passed.cancel_scope.cancel()
+            active_id = self._active_id()
+            async with trio.open_nursery() as relays:
+                while self._active_id() == active_id:
+                    await self._serve_until_change(name, address, active_id, relays.start_soon)
+                relays.cancel_scope.cancel()
 
     def _active_id(self) -> bytes:
         active = active_report(self._roles.journal_state)
         return b"" if active is None else active.id
 
-    async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
+    async def _serve_until_change(
+        self, name: str, address: Address, active_id: bytes, start: Callable[..., None]
+    ) -> None:
         """Opens or closes a port as needed, and serves it until the relay target or the active process
         changes."""
         self._note_head()
-        target = self._target(name)
+        target = self._relay_target(name)
         if target is None:
             await self._close(address)
         elif address not in self._listeners:
             try:
                 self._listeners[address] = await SYSTEM.listen(*address)
             except OSError as error:
-                self._warn(name, f"cannot listen at {address_text(address)}: {plain_reason(error)}")
+                self._warn(name, f"cannot listen at {format_host_port(address)}: {format_os_error(error)}")
                 await trio.sleep(DIAL_S)
                 return
         async with trio.open_nursery() as nursery:
-            if target and (onward := text_address(target)):
+            if target and (upstream_address := parse_host_port(target)):
                 for listener in self._listeners[address]:
-                    nursery.start_soon(self._accept, name, listener, onward, start)
+                    nursery.start_soon(self._accept, name, listener, upstream_address, start)
             # Poll, since another thread changes the target and the active process without setting an event.
-            while (self._target(name), self._active_id()) == (target, active):
-                await trio.sleep(LOOK_S)
+            while (self._relay_target(name), self._active_id()) == (target, active_id):
+                await trio.sleep(POLL_S)
                 self._note_head()
             nursery.cancel_scope.cancel()
 
@@ -257,39 +275,39 @@ class StandbyPorts(SystemNetwork):
             try:
                 if not self._relayed.has_room():
                     raise OSError("this standby has too many connections")
-                onward = await open_stream(*target, DIAL_S)
+                upstream = await open_stream(*target, DIAL_S)
             except OSError as error:
                 due_s = min(due_s, trio.current_time() + patience_s)
                 if trio.current_time() < due_s:
-                    await trio.sleep(LOOK_S)
+                    await trio.sleep(POLL_S)
                     continue
                 # The active process stayed unreachable, and no takeover happened in time.
-                self._warn(name, f"{address_text(target)}: {plain_reason(error)}")
-                while (client := await _waiting(listener)) is not None:
+                self._warn(name, f"{format_host_port(target)}: {format_os_error(error)}")
+                while (client := await _accept_pending(listener)) is not None:
                     client.socket.close()
                 continue
             due_s, client = math.inf, None
             try:
-                client = await _waiting(listener)
+                client = await _accept_pending(listener)
             finally:
                 if client is None:
-                    onward.socket.close()
+                    upstream.socket.close()
             if client is not None:
-                start(self._pass_on, client, onward, key)
+                start(self._relay, client, upstream, key)
 
-    async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream, key: bytes) -> None:
+    async def _relay(self, client: trio.SocketStream, upstream: trio.SocketStream, key: bytes) -> None:
         host, relayed, scope = host_of(client), self._relayed, trio.CancelScope()
         try:
-            with client.socket, onward.socket, scope, suppress(trio.BrokenResourceError):
-                if not relayed.take(scope, counted_host(host)):
+            with client.socket, upstream.socket, scope, suppress(trio.BrokenResourceError):
+                if not relayed.take(scope, connection_count_key(host)):
                     self._warn("any", f"{host} has too many connections")
                     return
-                limit_silence(client)
+                set_dead_peer_timeout(client)
                 if key:
-                    await onward.send_all(label_of(host, key))
+                    await upstream.send_all(label_of(host, key))
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_copy, client, onward, onward.send_all)
-                    await _copy(onward, client, partial(relayed.send, scope, client))
+                    nursery.start_soon(_copy, client, upstream, upstream.send_all)
+                    await _copy(upstream, client, partial(relayed.send, scope, client))
                     nursery.cancel_scope.cancel()
         finally:
             relayed.release(scope)
@@ -299,15 +317,15 @@ class StandbyPorts(SystemNetwork):
             await trio.aclose_forcefully(listener)
 
     def _warn(self, name: str, reason: str) -> None:
-        if self._warned.get(name) != reason:
-            self._warned[name] = reason
+        if self._last_warnings.get(name) != reason:
+            self._last_warnings[name] = reason
             log.warning("this standby cannot pass connections on", port=name, reason=reason)
 
 
-async def _waiting(listener: trio.SocketListener) -> trio.SocketStream | None:
+async def _accept_pending(listener: trio.SocketListener) -> trio.SocketStream | None:
     """Accepts the next connection in a listener's queue. Returns None if there is none, or if no file
     descriptor is free."""
-    with trio.move_on_after(LOOK_S):
+    with trio.move_on_after(POLL_S):
         try:
             return await listener.accept()
         except OSError:

@@ -27,38 +27,38 @@ FILE: Final = "new-administrator"
 USER: Final = "recovery"
 """The name of the token's user. If a user of that name exists and is not an administrator, the token gets a
 new user instead."""
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 
 
 def leave_token(directory: Path, token: Token) -> None:
     """Writes a token into a node's data directory, readable only by the node's user. Raises OSError."""
-    part = directory / f"{FILE}.part"
-    with open(open_to_write(part), "wb") as file:
+    partial_file = directory / f"{FILE}.part"
+    with open(open_to_write(partial_file), "wb") as file:
         file.write(pack(list(token)))
-    give_to_owner(directory, lambda name: name == part.name)
-    part.replace(directory / FILE)
+    give_to_owner(directory, lambda name: name == partial_file.name)
+    partial_file.replace(directory / FILE)
 
 
-def is_taken(directory: Path) -> bool:
+def wait_until_taken(directory: Path) -> bool:
     """Waits until the node has passed the token on to the cluster and removed its file. Returns False after a
     timeout."""
-    due_s = time.monotonic() + 2.5 * LOOK_S
-    while (is_left := (directory / FILE).exists()) and time.monotonic() < due_s:
-        time.sleep(LOOK_S / 20)  # Another process removes the file.
-    return not is_left
+    due_s = time.monotonic() + 2.5 * POLL_S
+    while (file_exists := (directory / FILE).exists()) and time.monotonic() < due_s:
+        time.sleep(POLL_S / 20)  # Another process removes the file.
+    return not file_exists
 
 
 async def take_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
     """Asks the cluster to accept the tokens that are left in the node's data directory, until cancelled."""
     file = directory / FILE
     while True:
-        token = _read(file)
-        if token is not None and await _accepted(cluster, token, gate):
+        token = _read_token(file)
+        if token is not None and await _register_token(cluster, token, gate):
             file.unlink(missing_ok=True)
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
 
 
-def _read(file: Path) -> Token | None:
+def _read_token(file: Path) -> Token | None:
     try:
         data = file.read_bytes()
     except FileNotFoundError:
@@ -74,7 +74,7 @@ def _read(file: Path) -> Token | None:
         return None
 
 
-async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
+async def _register_token(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
     """Asks group 0 to log the user and the token. Returns False if the node should retry, for example because
     there is no leader."""
     access = gate.access()

@@ -32,16 +32,16 @@ from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.access import Access, digest_of
 from quorate.shards.replica.system.state import ClusterState, NodeState
 
-LOOK_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 ASKED_MAX: Final = 8
 """The most peers that are asked in one check. Successive checks rotate through the peers."""
-LOOKS_MIN: Final = 3
+CHECKS_MIN: Final = 3
 """A peer gets the leaderships only after it has reached more nodes in this many consecutive checks, because
 nodes notice a start or a stop at different times."""
 Views = Mapping[NodeId, Mapping[str, Any]]
 
 
-class CutLinks:
+class PartitionWatcher:
     """The background job that compares this node's view with its peers'."""
 
     def __init__(
@@ -61,10 +61,10 @@ class CutLinks:
         self._dial: Final = dial
         self._clock: Final = clock
         self._random: Final = random
-        self._turn = 0
-        self._wider: Final[Counter[NodeId]] = Counter()
+        self._peer_offset = 0
+        self._wider_reach_counts: Final[Counter[NodeId]] = Counter()
         """For each peer, the number of consecutive checks in which it reached more nodes than this one."""
-        self._missed = 0
+        self._missed_version = 0
         """The version of group 0 that contains a change of users which this node has missed; 0 if there is
         none."""
         self._digest: tuple[Access | None, bytes] = None, b""
@@ -73,11 +73,11 @@ class CutLinks:
         """Runs until cancelled."""
         engine = self._engine
         while True:
-            await trio.sleep(LOOK_S)
-            is_cut = self._misses_a_peer()
+            await trio.sleep(CHECK_INTERVAL_S)
+            is_cut = self._has_unreachable_peer()
             lags = not is_cut and self._may_lag() and not await self._catch_up()
             peers = list(engine.forwarding.connected_peers)
-            views = await self._ask(peers) if peers and (is_cut or lags) else {}
+            views = await self._fetch_views(peers) if peers and (is_cut or lags) else {}
             if engine.cluster is not None:
                 self._choose_heirs(engine.cluster, views)
             await self._check_access(views, lags=lags)
@@ -92,57 +92,63 @@ class CutLinks:
         return not engine.groups[SYSTEM_GROUP].may_quiesce({engine.node, *peers})
 
     async def _catch_up(self) -> bool:
-        """Waits up to ``LOOK_S`` until this node has applied all that group 0 has committed so far. Returns
-        whether the node caught up in time."""
-        with trio.move_on_after(LOOK_S):
+        """Waits up to ``CHECK_INTERVAL_S`` until this node has applied all that group 0 has committed so far.
+        Returns whether the node caught up in time."""
+        with trio.move_on_after(CHECK_INTERVAL_S):
             return await self._gate.catch_up()
         return False
 
-    def _reached(self, state: ClusterState, connected: Sequence[int]) -> set[int]:
+    def _reachable_members(self, state: ClusterState, connected: Sequence[int]) -> set[int]:
         members = state.members
         return {node for node in members if node in connected and members[node].state != NodeState.LOST}
 
-    def _misses_a_peer(self) -> bool:
+    def _has_unreachable_peer(self) -> bool:
         engine, state = self._engine, self._engine.cluster
-        own = [engine.node, *engine.forwarding.connected_peers]
-        return state is not None and self._reached(state, own) != self._reached(state, list(state.members))
+        connected = [engine.node, *engine.forwarding.connected_peers]
+        return state is not None and self._reachable_members(state, connected) != self._reachable_members(
+            state, list(state.members)
+        )
 
-    async def _ask(self, peers: Sequence[NodeId]) -> Views:
+    async def _fetch_views(self, peers: Sequence[NodeId]) -> Views:
         # Imported late, because a node seldom needs the client.
         from quorate.router.client.client import attach
 
         views: dict[NodeId, Mapping[str, Any]] = {}
-        is_cut = bool(self._engine.leaderships.heirs)
+        is_cut = bool(self._engine.leaderships.better_connected)
 
         async def ask(peer: NodeId) -> None:
             with suppress(QuorateError):  # The peer has just left, or runs an older release.
                 views[peer] = await client.admin("view", peer, self._engine.node, is_cut)
 
-        self._turn = (self._turn + ASKED_MAX) % len(peers)
-        in_turn = [*peers[self._turn :], *peers[: self._turn]]
+        self._peer_offset = (self._peer_offset + ASKED_MAX) % len(peers)
+        ordered_peers = [*peers[self._peer_offset :], *peers[: self._peer_offset]]
         leader = self._engine.groups[SYSTEM_GROUP].leader_node
-        in_turn.sort(key=lambda peer: peer != leader)  # Ask the leader first: the others may lag, too.
-        attached = attach(
+        ordered_peers.sort(key=lambda peer: peer != leader)  # Ask the leader first: the others may lag, too.
+        client_context = attach(
             [self._address], self._dial, name="links", clock=self._clock.monotonic_ms, random=self._random
         )
-        with trio.move_on_after(LOOK_S * self._engine.timing.patience):
-            async with attached as client, trio.open_nursery() as nursery:
-                for peer in in_turn[:ASKED_MAX]:
+        with trio.move_on_after(CHECK_INTERVAL_S * self._engine.timing.timeout_scale):
+            async with client_context as client, trio.open_nursery() as nursery:
+                for peer in ordered_peers[:ASKED_MAX]:
                     nursery.start_soon(ask, peer)
         return views
 
     def _choose_heirs(self, state: ClusterState, views: Views) -> None:
         engine = self._engine
-        own = self._reached(state, [engine.node, *engine.forwarding.connected_peers])
-        if not self._misses_a_peer():
-            self._wider.clear()
+        own_reach = self._reachable_members(state, [engine.node, *engine.forwarding.connected_peers])
+        if not self._has_unreachable_peer():
+            self._wider_reach_counts.clear()
         for peer, view in views.items():
-            is_wider = own < self._reached(state, [peer, *view["reached"]])
-            self._wider[peer] = self._wider[peer] + 1 if is_wider else 0
-        heirs = frozenset(peer for peer, looks in self._wider.items() if looks >= LOOKS_MIN and peer in own)
-        if heirs and not engine.leaderships.heirs:
+            is_wider = own_reach < self._reachable_members(state, [peer, *view["reached"]])
+            self._wider_reach_counts[peer] = self._wider_reach_counts[peer] + 1 if is_wider else 0
+        heirs = frozenset(
+            peer
+            for peer, checks in self._wider_reach_counts.items()
+            if checks >= CHECKS_MIN and peer in own_reach
+        )
+        if heirs and not engine.leaderships.better_connected:
             log.warning("other nodes reach a peer that this one cannot: it hands its leaderships to them")
-        engine.leaderships.heirs = heirs
+        engine.leaderships.better_connected = heirs
 
     async def _check_access(self, views: Views, *, lags: bool) -> None:
         """Tells the gate whether this node has missed a change of users, roles or tokens. ``lags``: the node
@@ -150,20 +156,20 @@ class CutLinks:
         newest = max(views.values(), key=lambda view: view["version"], default=None)
         if newest is None or not self._lacks_users_of(newest):
             # A later change may have undone the one that this node has missed.
-            known = max(self._version, 0 if newest is None else newest["version"])
-            if known >= self._missed:
-                self._missed = 0
+            latest_version = max(self._version, 0 if newest is None else newest["version"])
+            if latest_version >= self._missed_version:
+                self._missed_version = 0
                 self._gate.set_behind(None)
-        elif newest["version"] > self._missed:
+        elif newest["version"] > self._missed_version:
             if not lags:
                 await self._catch_up()  # The change may just not have been replicated here yet.
             if self._lacks_users_of(newest):
-                if not self._missed:
+                if not self._missed_version:
                     log.warning(
                         "this node has missed a change of users, so it sends users to other nodes; check its "
                         "disk, and its link to the leader of group 0"
                     )
-                self._missed = newest["version"]
+                self._missed_version = newest["version"]
                 self._gate.set_behind(newest["is_on"])
 
     @property

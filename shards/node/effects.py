@@ -10,7 +10,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.effects import Effects, TracedCall
 from quorate.shards.replica.interfaces.store import Syncer
-from quorate.shards.runtime.process.faults import Contained, faults
+from quorate.shards.runtime.process.faults import ErrorBoundary, faults
 
 
 class PeerSender(Protocol):
@@ -29,25 +29,25 @@ class ClientSender(Protocol):
     def send(self, connection: int, frames: Sequence[bytes]) -> None:
         """Sends whole frames to a client."""
 
-    def finish(self, connection: int) -> None:
+    def mark_restore_done(self, connection: int) -> None:
         """Closes a client's connection after its frames are sent."""
 
 
 class EffectRunner:
     """Passes each effect of a round to the syncer, the peers and the clients."""
 
-    __slots__ = ("_clients", "_names", "_peers", "_traced", "sync_requested")
+    __slots__ = ("_clients", "_create_spans", "_names", "_peers", "sync_requested")
 
     def __init__(
         self,
         peers: PeerSender,
         clients: ClientSender,
         names: Mapping[NodeId, str],
-        traced: Callable[[Sequence[TracedCall]], object] | None = None,
+        create_spans: Callable[[Sequence[TracedCall]], object] | None = None,
     ) -> None:
-        """``names`` maps node ids to names, and changes with the cluster. ``traced`` creates the spans of
-        traced calls."""
-        self._traced: Final = traced
+        """``names`` maps node ids to names, and changes with the cluster. ``create_spans`` creates the spans
+        of traced calls."""
+        self._create_spans: Final = create_spans
         self._peers: Final = peers
         self._clients: Final = clients
         self._names: Final = names
@@ -69,20 +69,20 @@ class EffectRunner:
             for connection, frames in effects.clients.items():
                 self._clients.send(connection, frames)
 
-    def finish(self, syncer: Syncer, effects: Effects) -> None:
+    def mark_restore_done(self, syncer: Syncer, effects: Effects) -> None:
         """Carries out everything that is left at the end of a round."""
         self.send(syncer, effects)
         for connection in effects.close:
-            self._clients.finish(connection)
+            self._clients.mark_restore_done(connection)
         for node, reason in effects.bad_peers:
             self._peers.drop(self._names.get(node, ""), reason)
         for event in effects.news:
             log.info(event)
         for note in effects.notes:
             log.warning(note)
-        if effects.traced and self._traced is not None:
-            with Contained("making spans"):  # The program's own tracer provider may raise.
-                self._traced(effects.traced)
+        if effects.traced and self._create_spans is not None:
+            with ErrorBoundary("making spans"):  # The program's own tracer provider may raise.
+                self._create_spans(effects.traced)
         for slow in effects.slow:
             log.warning("slow call", **slow)
         for alarm in effects.alarms:

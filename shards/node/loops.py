@@ -22,13 +22,13 @@ import trio
 from quorate.router.links.network import Poller
 from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.hosting import HOST, Host
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.faults import ErrorBoundary
 from quorate.shards.runtime.process.round_pacing import RoundPacer
 
 HOLD_MS: Final = 5
 """While a sync runs, the next round waits for its end, at most this long. Entries that arrive meanwhile have
 to wait for the next sync anyway; one round for each sync, instead of one for each packet, saves CPU time."""
-DEADLINE_S: Final = 0.001
+DEADLINE_SLACK_S: Final = 0.001
 """A sleep keeps the existing deadline if that is within this distance of the wanted one. Moving a deadline
 costs more than the rest of a sleep."""
 
@@ -45,11 +45,11 @@ class Loop(ABC):
     """Calls a :data:`Step` whenever a round is needed."""
 
     def __init__(self) -> None:
-        self._is_called = False
+        self._is_woken = False
         self._is_running = False
         """Whether control is currently in this loop, rather than in one of trio's other tasks."""
-        self._works: dict[Callable[[], object], None] = {}
-        """The callbacks that :meth:`soon` has queued, as an ordered set."""
+        self._callbacks: dict[Callable[[], object], None] = {}
+        """The callbacks that :meth:`call_soon` has queued, as an ordered set."""
 
     @abstractmethod
     async def run(self, step: Step) -> NoReturn:
@@ -57,13 +57,13 @@ class Loop(ABC):
 
     def wake(self) -> None:
         """Wakes the loop, or skips its next sleep. It is cheap. Call it only on the event loop's thread."""
-        self._is_called = True
+        self._is_woken = True
 
     def clear(self) -> None:
         """Clears pending wake-ups, at the start of the round that handles them."""
-        self._is_called = False
+        self._is_woken = False
 
-    def soon(self, work: Callable[[], object]) -> bool:
+    def call_soon(self, work: Callable[[], object]) -> bool:
         """Queues ``work`` for the driver, which calls it before it sleeps or runs another round. For clients
         in this process, this avoids extra iterations of trio's event loop. A callback that is already queued
         runs once.
@@ -71,16 +71,16 @@ class Loop(ABC):
         Returns False, and queues nothing, if another task is running. That task can wake others instead.
         """
         if self._is_running:
-            self._works[work] = None
+            self._callbacks[work] = None
         return self._is_running
 
-    def work(self) -> None:
-        """Calls the callbacks that :meth:`soon` has queued."""
-        while self._works:
-            works, self._works = self._works, {}
-            for work in works:
-                with Contained("the work of a client within the node"):
-                    work()
+    def run_callbacks(self) -> None:
+        """Calls the callbacks that :meth:`call_soon` has queued."""
+        while self._callbacks:
+            callbacks, self._callbacks = self._callbacks, {}
+            for callback in callbacks:
+                with ErrorBoundary("the work of a client within the node"):
+                    callback()
 
 
 class TrioLoop(Loop):
@@ -94,7 +94,7 @@ class TrioLoop(Loop):
         a disk sync."""
 
     def wake(self) -> None:
-        self._is_called = True
+        self._is_woken = True
         if self._awaits_input:
             self._awaits_input = False
             self._poller.wake()
@@ -117,11 +117,11 @@ class TrioLoop(Loop):
     async def _sleep(self, timer: trio.CancelScope, wait_ms: int, held: bool) -> None:
         """Sleeps until the next round is needed. If ``held``, only the timeout or a wake-up from another
         thread ends the sleep. Always yields to other tasks, even if it does not sleep."""
-        if wait_ms <= 0 or (self._is_called and not held):
+        if wait_ms <= 0 or (self._is_woken and not held):
             await trio.lowlevel.checkpoint()
             return
         due = trio.current_time() + (min(wait_ms, HOLD_MS) if held else wait_ms) / 1000
-        if abs(due - timer.deadline) > DEADLINE_S:
+        if abs(due - timer.deadline) > DEADLINE_SLACK_S:
             timer.deadline = due
         self._awaits_input = not held
         try:
@@ -137,12 +137,12 @@ class Blocker:
         self.now: Final = time.monotonic
         self.sleep: Final = time.sleep  # Blocks on purpose: no input may end the pause between paced rounds.
         self.take: Final = poller.take
-        self._wakes: Final = select.poll()
-        self._wakes.register(poller.wakeup_read_fd, select.POLLIN)
+        self._wakeup_poll: Final = select.poll()
+        self._wakeup_poll.register(poller.wakeup_read_fd, select.POLLIN)
 
     def wait_for_wake(self, wait_s: float) -> bool:
         """Waits until another thread wakes the poller, and ignores sockets. Returns False after a timeout."""
-        return bool(self._wakes.poll(wait_s * 1000))
+        return bool(self._wakeup_poll.poll(wait_s * 1000))
 
 
 class GuestLoop(Loop):
@@ -175,9 +175,9 @@ class GuestLoop(Loop):
                     if not blocker.wait_for_wake(wait_s) and now() < self._due:
                         return
                     wait_s = 0.0
-                blocker.take(0.0 if self._is_called else wait_s)
+                blocker.take(0.0 if self._is_woken else wait_s)
                 began = now()
-                if self._is_called or self._works or began >= self._due:
+                if self._is_woken or self._callbacks or began >= self._due:
                     wait_ms, self._is_held = step()
                     self._due = now()
                     if wait_ms <= 0 or self._pace(began, self._due):

@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from quorate.primitives.errors import ProtocolError, Unavailable
-from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.reference import Resolved
-from quorate.primitives.host.partitions.catalog import Listed
+from quorate.primitives.host.partitions.catalog import ListingEntry
 from quorate.primitives.registry import machines
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision
@@ -27,23 +27,23 @@ from quorate.router.client.client import Client
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import slot_of_name, slot_of_partition
 from quorate.shards.engine.admin.observing import PRIMITIVE
-from quorate.shards.replica.system.quotas import AGE, STALE, Kind
+from quorate.shards.replica.system.quotas import AGE, STALE, QuotaKind
 
-ANSWER_S: Final = 3.0
+ANSWER_TIMEOUT_S: Final = 3.0
 """A group or a node that does not answer in this time counts as down."""
 RENEW_S: Final = 5.0
 """How long to wait for the nodes to recount the partitions that have changed. After that, their previous
 counts are used."""
-ASK_S: Final = 0.25
+RECOUNT_POLL_S: Final = 0.25
 SILENT_S: Final = 30.0
 """A count is stale once a part of it has been missing for this long."""
-BEHIND_S: Final = 900.0
+RECOUNT_LAG_S_MAX: Final = 900.0
 """A count is stale once a changed partition has waited this long for its recount."""
-PARTITIONS_ASKED: Final = 4096
+PARTITIONS_PER_REQUEST: Final = 4096
 """The number of partitions in one request to a node, which then answers in a few milliseconds."""
-PRIMITIVES_ASKED: Final = 4096
+PRIMITIVES_PER_REQUEST: Final = 4096
 """The number of primitives in one request, which must fit into 64 KiB."""
-FREE: Final = frozenset(type_ for type_, machine in machines().items() if machine.IDLE_MS)
+EXEMPT_TYPES: Final = frozenset(type_ for type_, machine in machines().items() if machine.IDLE_MS)
 """Primitive types that do not count against storage quotas, since the cluster removes them when they are
 idle."""
 _SIZE_OPS: Final = {
@@ -70,32 +70,32 @@ class NamespaceCount:
 
     def __init__(self, namespace: str) -> None:
         self._namespace: Final = namespace
-        self.primitives: dict[PrimitiveId, Listed] = {}
-        self._listed: set[GroupId] = set()
+        self.primitives: dict[PrimitiveId, ListingEntry] = {}
+        self._listed_groups: set[GroupId] = set()
         """The groups whose primitives have been listed in ``primitives``."""
         self._keys: dict[PrimitiveId, dict[int, int]] = {}
         """The number of keys, by primitive and partition."""
         self._bytes: dict[GroupId, int] = {}
-        self._counted: set[GroupId] = set()
+        self._counted_groups: set[GroupId] = set()
         """The groups for which ``_bytes`` has covered all partitions at least once."""
-        self._whole_s = trio.current_time()
+        self._complete_at_s = trio.current_time()
         """The time of the last count that missed no part."""
         self._waited_s = 0
 
     def describe_age(self) -> dict[str, int]:
         """Returns the age of the count in seconds under the key ``AGE``, and under ``STALE`` 1 if that is too
         old, else 0."""
-        silent_s = trio.current_time() - self._whole_s
-        is_stale = silent_s > SILENT_S or self._waited_s > BEHIND_S
+        silent_s = trio.current_time() - self._complete_at_s
+        is_stale = silent_s > SILENT_S or self._waited_s > RECOUNT_LAG_S_MAX
         return {AGE: int(silent_s) + self._waited_s, STALE: int(is_stale)}
 
     async def count(self, client: Client, nodes: Collection[NodeId], kinds: Collection[str]) -> Usage:
         """Counts the namespace's usage for the given kinds of quota. Raises Unavailable if a group goes down
         meanwhile."""
         shard_map = await client.shard_map()
-        down = await _find_down(client, shard_map)
+        down = await _find_down_groups(client, shard_map)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_await_outage, client, shard_map, down, nursery.cancel_scope)
+            nursery.start_soon(_cancel_on_outage, client, shard_map, down, nursery.cancel_scope)
             usage = await self._count(client, shard_map, down, nodes, kinds)
             nursery.cancel_scope.cancel()
             return usage
@@ -109,100 +109,107 @@ class NamespaceCount:
         nodes: Collection[NodeId],
         kinds: Collection[str],
     ) -> Usage:
-        await self._list(client, shard_map, down)
-        stored = {id: one for id, one in self.primitives.items() if one.type not in FREE}
+        await self._list_primitives(client, shard_map, down)
+        stored = {id: one for id, one in self.primitives.items() if one.type not in EXEMPT_TYPES}
         groups = {group for id, one in stored.items() for group in _list_groups(shard_map, id, one)}
-        is_listed = down <= self._listed
-        is_whole, usage = is_listed and not groups & down, Usage({}, set())
-        if Kind.KEYS in kinds:
+        is_listed = down <= self._listed_groups
+        is_complete, usage = is_listed and not groups & down, Usage({}, set())
+        if QuotaKind.KEYS in kinds:
             self._keys = {id: self._keys.get(id, {}) for id in stored}
-            for id, one in stored.items():
+            for id, primitive in stored.items():
                 await self._count_keys(
-                    client, id, one, [group in down for group in _list_groups(shard_map, id, one)]
+                    client, id, primitive, [group in down for group in _list_groups(shard_map, id, primitive)]
                 )
-            usage.used[Kind.KEYS] = sum(max(1, sum(sizes.values())) for sizes in self._keys.values())
+            usage.used[QuotaKind.KEYS] = sum(max(1, sum(sizes.values())) for sizes in self._keys.values())
             if not is_listed or any(
-                len(self._keys[id]) < max(1, one.partitions) for id, one in stored.items()
+                len(self._keys[id]) < max(1, primitive.partitions) for id, primitive in stored.items()
             ):
-                usage.incomplete.add(Kind.KEYS)
+                usage.incomplete.add(QuotaKind.KEYS)
         self._waited_s = 0
-        if Kind.BYTES in kinds:
-            found = await _ask_stored(client, nodes, stored)
-            has_all = found["partitions"] == sum(max(1, one.partitions) for one in stored.values())
-            self._note_bytes(found, groups)
-            is_exact = has_all and not found["uncounted"]  # Nodes of release 1.2 give only this sum.
-            usage.used[Kind.BYTES] = found[Kind.BYTES] if is_exact else sum(self._bytes.values())
-            if not is_listed or not (is_exact or groups <= self._counted):
-                usage.incomplete.add(Kind.BYTES)
-            is_whole, self._waited_s = is_whole and has_all, found["waited_s"]
-        if present := [kind for kind in (Kind.WAITING, Kind.WATCHES) if kind in kinds]:
-            found = await _ask_nodes(client, nodes, self.primitives, renew=False)
-            usage.used.update({kind: found[kind] for kind in present})
-        if is_whole:
-            self._whole_s = trio.current_time()
+        if QuotaKind.BYTES in kinds:
+            totals = await _recount_stored_bytes(client, nodes, stored)
+            has_all = totals["partitions"] == sum(max(1, one.partitions) for one in stored.values())
+            self._note_bytes(totals, groups)
+            is_exact = has_all and not totals["uncounted"]  # Nodes of release 1.2 give only this sum.
+            usage.used[QuotaKind.BYTES] = totals[QuotaKind.BYTES] if is_exact else sum(self._bytes.values())
+            if not is_listed or not (is_exact or groups <= self._counted_groups):
+                usage.incomplete.add(QuotaKind.BYTES)
+            is_complete, self._waited_s = is_complete and has_all, totals["waited_s"]
+        if live_kinds := [kind for kind in (QuotaKind.WAITING, QuotaKind.WATCHES) if kind in kinds]:
+            totals = await _ask_nodes(client, nodes, self.primitives, renew=False)
+            usage.used.update({kind: totals[kind] for kind in live_kinds})
+        if is_complete:
+            self._complete_at_s = trio.current_time()
         return usage
 
-    async def _list(self, client: Client, shard_map: ShardMap, down: set[GroupId]) -> None:
+    async def _list_primitives(self, client: Client, shard_map: ShardMap, down: set[GroupId]) -> None:
         primitives = {id: one for id, one in self.primitives.items() if shard_map.group(id.slot) in down}
-        async with aclosing(client._catalog.listed(self._namespace, "", 0, down)) as listed:
-            async for one in listed:
-                slot = slot_of_name(shard_map.salt, self._namespace, one.name)
-                primitives[PrimitiveId(slot, Revision(one.revision))] = one
+        async with aclosing(client._catalog.list_entries(self._namespace, "", 0, down)) as listing:
+            async for primitive in listing:
+                slot = slot_of_name(shard_map.salt, self._namespace, primitive.name)
+                primitives[PrimitiveId(slot, Revision(primitive.revision))] = primitive
         self.primitives = primitives
-        self._listed |= shard_map.groups.keys() - down
+        self._listed_groups |= shard_map.groups.keys() - down
 
-    async def _count_keys(self, client: Client, id: PrimitiveId, one: Listed, is_down: list[bool]) -> None:
+    async def _count_keys(
+        self, client: Client, id: PrimitiveId, primitive: ListingEntry, is_down: list[bool]
+    ) -> None:
         """Updates the number of keys in each reachable partition of a primitive. ``is_down`` says for each
         partition whether its group is down."""
         sizes = self._keys[id]
-        handle: Any = client.open(machines()[one.type].NAME, one.name)
-        if not one.partitions:
+        handle: Any = client.open(machines()[primitive.type].NAME, primitive.name)
+        if not primitive.partitions:
             if not is_down[0]:
                 sizes[0] = await _read_size(handle)
             return
-        ref = handle._ref.fixed(Resolved(id, one.partitions, b""))
+        ref = handle._ref.bind_to(Resolved(id, primitive.partitions, b""))
 
-        async def ask(at: int) -> None:
-            answer = await client.query(ref, _SIZE_OPS[one.type], [], partition=at)
-            sizes[at] = 0 if answer is None else U64.unpack_from(answer.result)[0]
+        async def read_partition_size(partition: int) -> None:
+            answer = await client.query(ref, _SIZE_OPS[primitive.type], [], partition=partition)
+            sizes[partition] = 0 if answer is None else U64.unpack_from(answer.result)[0]
 
         # A query of an unused partition also needs the group that stores the primitive's name, and that group
         # may be down.
-        with trio.move_on_after(ANSWER_S):
-            await together([partial(ask, at) for at in range(one.partitions) if not is_down[at]])
+        with trio.move_on_after(ANSWER_TIMEOUT_S):
+            await run_concurrently(
+                [partial(read_partition_size, at) for at in range(primitive.partitions) if not is_down[at]]
+            )
 
-    def _note_bytes(self, found: Mapping[str, int], groups: set[GroupId]) -> None:
+    def _note_bytes(self, totals: Mapping[str, int], groups: set[GroupId]) -> None:
         self._bytes = {group: self._bytes.get(group, 0) for group in groups}
         for group in groups:
-            if (size := found.get(f"bytes {group}")) is None:
+            if (size := totals.get(f"bytes {group}")) is None:
                 continue
-            if found[f"uncounted {group}"]:
+            if totals[f"uncounted {group}"]:
                 self._bytes[group] = max(self._bytes[group], size)
             else:
                 self._bytes[group] = size
-                self._counted.add(group)
+                self._counted_groups.add(group)
 
 
-def _list_groups(shard_map: ShardMap, id: PrimitiveId, one: Listed) -> list[GroupId]:
+def _list_groups(shard_map: ShardMap, id: PrimitiveId, primitive: ListingEntry) -> list[GroupId]:
     """Returns the group of each partition."""
-    slots = [slot_of_partition(shard_map.salt, id, at) for at in range(one.partitions)]
+    slots = [slot_of_partition(shard_map.salt, id, at) for at in range(primitive.partitions)]
     return [shard_map.group(slot) for slot in slots or [id.slot]]
 
 
-async def _find_down(client: Client, shard_map: ShardMap) -> set[GroupId]:
+async def _find_down_groups(client: Client, shard_map: ShardMap) -> set[GroupId]:
     slots = {group: slot for slot, group in enumerate(shard_map.owners)}
-    return {shard_map.group(slot) for slot in await client._reach(list(slots.values()), ANSWER_S)}
+    return {
+        shard_map.group(slot)
+        for slot in await client._find_unreachable(list(slots.values()), ANSWER_TIMEOUT_S)
+    }
 
 
-async def _await_outage(
-    client: Client, shard_map: ShardMap, down: set[GroupId], count: trio.CancelScope
+async def _cancel_on_outage(
+    client: Client, shard_map: ShardMap, down: set[GroupId], count_scope: trio.CancelScope
 ) -> None:
-    """Cancels ``count`` when a group outside ``down`` goes down, since the count would otherwise wait
+    """Cancels ``count_scope`` when a group outside ``down`` goes down, since the count would otherwise wait
     forever."""
     while True:
         await trio.sleep(2 * RENEW_S)
-        if not await _find_down(client, shard_map) <= down:
-            count.cancel()
+        if not await _find_down_groups(client, shard_map) <= down:
+            count_scope.cancel()
 
 
 async def _read_size(handle: Any) -> int:
@@ -213,49 +220,49 @@ async def _read_size(handle: Any) -> int:
     return int(await handle.size()) if hasattr(handle, "size") else 0
 
 
-async def _ask_stored(
-    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, Listed]
+async def _recount_stored_bytes(
+    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, ListingEntry]
 ) -> Counter[str]:
     """Asks the nodes to recount the stored bytes, waits up to ``RENEW_S`` for them, and returns their
     totals."""
-    found = await _ask_nodes(client, nodes, primitives, renew=True)
-    latest = trio.current_time() + RENEW_S
-    while found["due"] and trio.current_time() < latest:
-        await trio.sleep(ASK_S)
-        found = await _ask_nodes(client, nodes, primitives, renew=False)
-    return found
+    totals = await _ask_nodes(client, nodes, primitives, renew=True)
+    deadline_s = trio.current_time() + RENEW_S
+    while totals["due"] and trio.current_time() < deadline_s:
+        await trio.sleep(RECOUNT_POLL_S)
+        totals = await _ask_nodes(client, nodes, primitives, renew=False)
+    return totals
 
 
 async def _ask_nodes(
-    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, Listed], *, renew: bool
+    client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, ListingEntry], *, renew: bool
 ) -> Counter[str]:
     """Adds up the nodes' answers about the groups that they lead; see ``StoredBytes.use``."""
-    found, questions = Counter[str](), list(_encode_questions(primitives.items()))
+    totals, requests = Counter[str](), list(_encode_requests(primitives.items()))
     for node in nodes:
-        own = Counter[str]()
+        node_totals = Counter[str]()
         try:
-            for question in questions:
-                with trio.fail_after(ANSWER_S):
-                    use = dict(await client.admin("use", node, renew, question))
-                found["waited_s"] = max(found["waited_s"], use.pop("waited_s", 0))
-                own.update(use)
+            for request in requests:
+                with trio.fail_after(ANSWER_TIMEOUT_S):
+                    use = dict(await client.admin("use", node, renew, request))
+                totals["waited_s"] = max(totals["waited_s"], use.pop("waited_s", 0))
+                node_totals.update(use)
         # Skip this node. The caller notices that its partitions are missing.
         except (ProtocolError, Unavailable, trio.TooSlowError):
             continue
-        for what, count in own.items():
+        for key, count in node_totals.items():
             # While a leadership moves, two nodes may answer for one group.
-            found[what] = max(found[what], count) if " " in what else found[what] + count
-    return found
+            totals[key] = max(totals[key], count) if " " in key else totals[key] + count
+    return totals
 
 
-def _encode_questions(primitives: Iterable[tuple[PrimitiveId, Listed]]) -> Iterator[bytes]:
+def _encode_requests(primitives: Iterable[tuple[PrimitiveId, ListingEntry]]) -> Iterator[bytes]:
     """Encodes the primitives into requests of limited size."""
     rows: list[bytes] = []
     partitions = 0
-    for id, one in primitives:
-        rows.append(PRIMITIVE.pack(*id, one.partitions))
-        partitions += max(1, one.partitions)
-        if partitions >= PARTITIONS_ASKED or len(rows) >= PRIMITIVES_ASKED:
+    for id, primitive in primitives:
+        rows.append(PRIMITIVE.pack(*id, primitive.partitions))
+        partitions += max(1, primitive.partitions)
+        if partitions >= PARTITIONS_PER_REQUEST or len(rows) >= PRIMITIVES_PER_REQUEST:
             yield b"".join(rows)
             rows, partitions = [], 0
     if rows:

@@ -14,9 +14,9 @@ from quorate.shards.node.stored_bytes import StoredBytes
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import StoredStates
 from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.system.quotas import Kind
+from quorate.shards.replica.system.quotas import QuotaKind
 
-FRESH_S: Final = 0.2
+CACHE_S: Final = 0.2
 """How long the counts of waiting calls and watches are cached."""
 
 GatewayUse = Callable[[], tuple[PrimitiveId, int, int] | None]
@@ -31,25 +31,25 @@ class NamespaceUse:
         cluster: KnownCluster,
         groups: Mapping[GroupId, GroupDriver],
         store: StoredStates,
-        watched: Callable[[], Iterable[PrimitiveId]],
+        list_watched: Callable[[], Iterable[PrimitiveId]],
         gateways: Sequence[GatewayUse] = (),
     ) -> None:
-        """``watched`` returns the primitive of each watch that this node serves."""
+        """``list_watched`` returns the primitive of each watch that this node serves."""
         self._gateways: Final = gateways
         self._groups: Final = groups
-        self._watched: Final = watched
+        self._list_watched: Final = list_watched
         self.stored: Final = StoredBytes(cluster, groups, store)
         self._waiting: Counter[PrimitiveId] = Counter()
         self._watches: Counter[PrimitiveId] = Counter()
         self._counted_s = float("-inf")
 
-    def of(self, primitives: bytes, renew: bool) -> dict[str, int]:
+    def measure(self, primitives: bytes, renew: bool) -> dict[str, int]:
         """Returns the total usage of some primitives at this node, by kind. ``primitives`` has one
         :data:`PRIMITIVE` row for each. :meth:`StoredBytes.use` explains ``renew`` and the other keys."""
         now = trio.current_time()
-        if now >= self._counted_s + FRESH_S:
+        if now >= self._counted_s + CACHE_S:
             self._counted_s = now
-            self._waiting, self._watches = _waiting(self._groups), Counter(self._watched())
+            self._waiting, self._watches = _count_waiting_calls(self._groups), Counter(self._list_watched())
             for key_space, watches, waiting in filter(None, (use() for use in self._gateways)):
                 self._watches[key_space] += watches
                 self._waiting[key_space] += waiting
@@ -59,16 +59,16 @@ class NamespaceUse:
         ]
         return {
             **self.stored.use(primitives, renew),
-            Kind.WAITING: sum(self._waiting[id] for id in ids),
-            Kind.WATCHES: sum(self._watches[id] for id in ids),
+            QuotaKind.WAITING: sum(self._waiting[id] for id in ids),
+            QuotaKind.WATCHES: sum(self._watches[id] for id in ids),
         }
 
 
-def _waiting(groups: Mapping[GroupId, GroupDriver]) -> Counter[PrimitiveId]:
+def _count_waiting_calls(groups: Mapping[GroupId, GroupDriver]) -> Counter[PrimitiveId]:
     """Counts the waiting calls of each primitive in the groups that this node leads."""
-    found: Counter[PrimitiveId] = Counter()
+    counts: Counter[PrimitiveId] = Counter()
     for driver in groups.values():
         applier, waiters = driver.applying.opened, driver.applying.waiters
         if driver.leads and applier is not None and waiters.deferred:
-            found.update(applier.inspection.awaited(waiters.calls()))
-    return found
+            counts.update(applier.inspection.iter_awaited_ids(waiters.calls()))
+    return counts

@@ -19,39 +19,43 @@ from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 _STARTING: Final = "the node is still applying what the previous active process has written"
 
 
-class Rollbacks:
+class RollbackDetector:
     """Detects a database rollback from the revisions in each client's ``Hello``. Each run of the node has its
     own instance."""
 
-    def __init__(self, engine: Engine, found: Callable[[str], object]) -> None:
-        """``found`` is called with a message for the operator when a rollback is detected."""
+    def __init__(self, engine: Engine, on_rollback: Callable[[str], object]) -> None:
+        """``on_rollback`` is called with a message for the operator when a rollback is detected."""
         self._engine: Final = engine
-        self._found: Final = found
-        self._started: dict[int, int] | None = None
+        self._on_rollback: Final = on_rollback
+        self._initial_revisions: dict[int, int] | None = None
         """The revision of each group at the moment when the node had caught up; None until then."""
 
     def refusal(self, hello: Hello) -> str:
         """Returns the reason why the node must not serve this client now, or ``""`` if it may."""
         engine, seen = self._engine, hello.seen
         groups, shard_map = engine.groups, engine.shard_map
-        if self._started is None and engine.ready and all(one.applied_inherited for one in groups.values()):
-            self._started = {group: driver.applying.revision for group, driver in groups.items()}
+        if (
+            self._initial_revisions is None
+            and engine.ready
+            and all(one.has_applied_inherited for one in groups.values())
+        ):
+            self._initial_revisions = {group: driver.applying.revision for group, driver in groups.items()}
         if seen is None or shard_map is None or seen.cluster_id != shard_map.cluster_id:
             return ""
         # The client was connected to this run of the node, so it may rightly have seen later revisions.
         if engine.boot_id in seen.boot_ids:
             return ""
         for group, revision in seen.revisions:
-            if self._started is None:
+            if self._initial_revisions is None:
                 driver = groups.get(GroupId(group))
                 if driver is not None and driver.applying.revision < revision:
                     return _STARTING
-            elif self._started.get(group, revision) < revision:
+            elif self._initial_revisions.get(group, revision) < revision:
                 text = (
                     f"has seen revision {revision} of group {group}, but the database had only "
-                    f"{self._started[group]}: it has lost writes, and may hand out old fencing tokens; stop "
+                    f"{self._initial_revisions[group]}: it has lost writes, and may hand out old fencing tokens; stop "
                     f"all processes, and run {RECOVER_COMMAND}"
                 )
-                self._found(f"the client {hello.name!r} {text}")
+                self._on_rollback(f"the client {hello.name!r} {text}")
                 return f"this client {text}"
         return ""

@@ -9,9 +9,9 @@ from typing import Any, Final
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database, ResourceUse
 from quorate.shards.engine.health.readiness import is_ready
-from quorate.shards.frontends.monitoring.health import condition, node_checks
+from quorate.shards.frontends.monitoring.health import diagnose_node, run_node_checks
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
-from quorate.shards.frontends.monitoring.report import report
+from quorate.shards.frontends.monitoring.report import build_report
 from quorate.shards.replica.interfaces.surroundings import UNCOUNTED, Usage
 from quorate.shards.runtime.peers.peers import Peers
 from quorate.shards.runtime.process.config import NodeConfig
@@ -35,7 +35,7 @@ class SelfDescription:
         """Sets the parts of the node that this object describes."""
         self._node = node
 
-    def count_with(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:
+    def set_usage_counter(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:
         """Answers :meth:`use_of` with ``count`` from now on. Called once the cluster has a quota."""
         self._count = count
 
@@ -54,11 +54,11 @@ class SelfDescription:
 
     def report(self) -> dict[str, Any]:
         """Returns the node's part of a support bundle."""
-        return {} if self._node is None else report(self._config, self._node)
+        return {} if self._node is None else build_report(self._config, self._node)
 
     def condition(self) -> NodeCondition:
         """Returns the node's current condition, for dashboards."""
-        return {} if self._node is None else condition(self._node, self._dashboard)
+        return {} if self._node is None else diagnose_node(self._node, self._dashboard)
 
     def database(self) -> Database | None:
         """Describes the database that keeps the cluster's data, and the processes on it. Returns None without
@@ -92,30 +92,30 @@ def _dashboard_url(config: NodeConfig) -> str | None:
     return f"{scheme}://{reachable_address(config, config.admin)}/"
 
 
-def waits_for(node: MeasuredNode, peers: Peers) -> str:
+def describe_wait(node: MeasuredNode, peers: Peers) -> str:
     """Says what the node waits for, as in "nodes n2 and n3"; empty if it is ready."""
-    engine, found = node.engine, node_checks(node)
-    if engine.ready or is_ready(found):
+    engine, results = node.engine, run_node_checks(node)
+    if engine.ready or is_ready(results):
         return "; ".join(
             f"the check `{check.name}` ({check.problem})"
-            for check in found
+            for check in results
             # The supervisor of the processes reports their directories itself.
             if check.problem and not check.is_serving and check.name != "processes"
         )
-    absent = _listed(peers.absent)
+    absent = _format_node_names(peers.disconnected_names)
     if engine.shard_map is None:
         return absent or "the cluster to form"
-    led = [driver.replica.leader for driver in engine.groups.values() if driver.replica.is_voter]
-    missing = sum(not leader for leader in led)
+    leaders = [driver.replica.leader for driver in engine.groups.values() if driver.replica.is_voter]
+    missing = sum(not leader for leader in leaders)
     if not missing:
         return "the cluster to take in this node"
-    text = f"leaders of {missing} of its {len(led)} groups"
+    text = f"leaders of {missing} of its {len(leaders)} groups"
     return f"{text}, without a connection to {absent}" if absent else text
 
 
-def _listed(names: Sequence[str]) -> str:
+def _format_node_names(names: Sequence[str]) -> str:
     if not names:
         return ""
     more = len(names) - _NAMES_SHOWN
-    shown = ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
-    return f"node{'s' if len(names) > 1 else ''} {shown}"
+    name_list = ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return f"node{'s' if len(names) > 1 else ''} {name_list}"

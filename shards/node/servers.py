@@ -15,12 +15,12 @@ import trio
 from quorate.router.links.network import SYSTEM
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Gate
-from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
-from quorate.shards.node.maintenance import follow_files, keep_audit
+from quorate.shards.frontends.monitoring.measured import DatabaseStatus, MeasuredNode
+from quorate.shards.node.maintenance import flush_audit_counts, watch_certificates
 from quorate.shards.node.parts import NodeFiles, Parts
-from quorate.shards.runtime.process.config import NodeConfig, address_text
+from quorate.shards.runtime.process.config import NodeConfig, format_host_port
 from quorate.shards.runtime.process.faults import keep_running
-from quorate.shards.runtime.process.listeners import Endpoint, Server, admin_needs_tls, listening
+from quorate.shards.runtime.process.listeners import Endpoint, Server, admin_needs_tls, open_listeners
 
 if TYPE_CHECKING:
     from quorate.shards.frontends.api.port import GrpcPort
@@ -32,18 +32,18 @@ class Servers:
 
     def __init__(self, parts: Parts) -> None:
         config = parts.resources.config
-        grpc = None if config.grpc is None else _grpc_api(parts)
+        grpc = None if config.grpc is None else _build_grpc_api(parts)
         self.grpc: Final = grpc
-        self.measured: Final = _measured(parts, grpc)
-        self.by_endpoint: Final = dict(_http_servers(parts, self.measured))
+        self.measured: Final = _build_measured_node(parts, grpc)
+        self.by_endpoint: Final = dict(_build_http_servers(parts, self.measured))
         self.gateways: Final[list[Gateway]] = []
         for address, namespace in config.etcd:
-            gateway = _etcd_api(parts, self.measured, namespace)
+            gateway = _build_etcd_api(parts, self.measured, namespace)
             self.gateways.append(gateway)
             self.by_endpoint[Endpoint("--etcd", address)] = gateway
             # Added afterwards, because a gateway itself needs ``measured`` to be built.
-            self.measured.etcd[address_text(address)] = gateway.counts
-            self.measured.etcd_alarms[address_text(address)] = gateway.alarms
+            self.measured.etcd[format_host_port(address)] = gateway.counts
+            self.measured.etcd_alarms[format_host_port(address)] = gateway.alarms
         self.grpc_ports: Final = [gateway.port for gateway in self.gateways]
         """The HTTP/2 servers of the etcd API and the gRPC API. A stopping node lets them finish their
         calls."""
@@ -51,8 +51,8 @@ class Servers:
             self.by_endpoint[Endpoint("--grpc", config.grpc)] = grpc
             self.grpc_ports.append(grpc.port)
         for port in self.grpc_ports:
-            parts.engine.count_callers(port.callers)
-        parts.engine.count_callers(parts.clients.callers)
+            parts.engine.add_caller_source(port.callers)
+        parts.engine.add_caller_source(parts.clients.callers)
 
 
 def import_servers(config: NodeConfig) -> None:
@@ -66,7 +66,7 @@ def import_servers(config: NodeConfig) -> None:
             import_module(f"quorate.shards.frontends.{module}")
 
 
-def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
+def _build_measured_node(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
     config = parts.resources.config
     return MeasuredNode(
         name=config.name,
@@ -86,11 +86,11 @@ def _measured(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
     )
 
 
-def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, Server]]:
+def _build_http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, Server]]:
     config = parts.resources.config
     if config.admin is None and config.health is None:
         return
-    from quorate.shards.frontends.monitoring.dashboard.console import Console
+    from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     names = config.name, config.advertise[0], config.cluster[config.name][0]
@@ -100,7 +100,7 @@ def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, 
             host_names(*names, config.admin[0]),
             parts.gate,
             needs_tls=admin_needs_tls(config, config.admin),
-            console=Console(node, parts.address, parts.clients.connect),
+            console=ClusterPoller(node, parts.address, parts.clients.connect),
         )
         yield Endpoint("--admin", config.admin), admin
     if config.health is not None:
@@ -110,7 +110,7 @@ def _http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, 
         yield Endpoint("--health", config.health), health
 
 
-def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
+def _build_etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
     from quorate.shards.frontends.etcd.gateway import Gateway
 
     resources = parts.resources
@@ -122,13 +122,13 @@ def _etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
         random=resources.platform.random,
         poller=resources.poller,
         transfer=resources.platform.network,
-        soon=parts.loop.soon,
+        soon=parts.loop.call_soon,
         settings=resources.config.etcd_settings,
         door=Door(parts.gate, "the port for etcd", parts.limits),
     )
 
 
-def _grpc_api(parts: Parts) -> GrpcPort:
+def _build_grpc_api(parts: Parts) -> GrpcPort:
     from quorate.shards.frontends.api.port import GrpcPort
 
     port = GrpcPort(
@@ -141,32 +141,36 @@ def _grpc_api(parts: Parts) -> GrpcPort:
         door=Door(parts.gate, "the port for gRPC", parts.limits),
         follows_standby=parts.resources.storage.database is not None,
     )
-    parts.followers.append(port.follow)
+    parts.state_listeners.append(port.on_cluster_state)
     return port
 
 
-async def serve_standby(config: NodeConfig, standby: OnDatabase, files: NodeFiles) -> None:
+async def serve_standby(config: NodeConfig, standby: DatabaseStatus, files: NodeFiles) -> None:
     """Runs the jobs of a standby until cancelled: reloads its certificates, writes its audit log, and serves
     ``--admin`` and ``--health``."""
     gate = Gate(credentials=files.credentials)
     async with trio.open_nursery() as nursery:
         if files.credentials is not None:
             follow = partial(
-                follow_files, files.credentials, config.advertise[:1], (gate,), files.certificates
+                watch_certificates, files.credentials, config.advertise[:1], (gate,), files.certificates
             )
             nursery.start_soon(keep_running, "reading the certificates", follow)
         if files.audit is not None:
-            nursery.start_soon(keep_running, "writing the audit log", partial(keep_audit, files.audit))
+            nursery.start_soon(
+                keep_running, "writing the audit log", partial(flush_audit_counts, files.audit)
+            )
         await _serve_standby_http(config, standby, gate, files)
 
 
-async def _serve_standby_http(config: NodeConfig, standby: OnDatabase, gate: Gate, files: NodeFiles) -> None:
+async def _serve_standby_http(
+    config: NodeConfig, standby: DatabaseStatus, gate: Gate, files: NodeFiles
+) -> None:
     if config.admin is None and config.health is None:
         return
     from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
 
     admin, health = Endpoint("--admin", config.admin), Endpoint("--health", config.health)
-    async with listening((admin, health), SYSTEM) as listeners, trio.open_nursery() as nursery:
+    async with open_listeners((admin, health), SYSTEM) as listeners, trio.open_nursery() as nursery:
         if config.admin is not None:
             hosts = host_names(config.advertise[0], config.admin[0])
             server = HttpPort(

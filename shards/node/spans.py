@@ -13,12 +13,12 @@ from quorate.router.client.exporting import tracer
 from quorate.shards.replica.interfaces.effects import TracedCall
 from quorate.shards.replica.interfaces.surroundings import Clock
 
-CALLS_A_SECOND_MAX: Final = 200
+CALLS_PER_SECOND_MAX: Final = 200
 """The node creates spans for at most this many calls a second, since each takes a third of a millisecond.
 Further calls have only the client's spans."""
 
 
-class ServedSpans:
+class SpanRecorder:
     """Makes the spans of traced calls, as children of the clients' spans."""
 
     def __init__(self, name: str, clock: Clock) -> None:
@@ -27,7 +27,7 @@ class ServedSpans:
         self._name: Final = name
         self._tracer: Final = tracer((("service.name", "quorate"), ("service.instance.id", name)))
         self._second = 0
-        self._made = 0
+        self._calls_this_second = 0
         """The number of calls that got spans in the current second."""
 
     def make(self, calls: Sequence[TracedCall]) -> None:
@@ -35,15 +35,15 @@ class ServedSpans:
         now_us = self._clock.monotonic_us()
         epoch_ns = time.time_ns() - now_us * 1000
         if now_us // 1_000_000 != self._second:
-            self._second, self._made = now_us // 1_000_000, 0
+            self._second, self._calls_this_second = now_us // 1_000_000, 0
         for call in calls:
             for context in call.contexts:
-                if self._made >= CALLS_A_SECOND_MAX:
+                if self._calls_this_second >= CALLS_PER_SECOND_MAX:
                     return
-                self._made += 1
-                self._make(call, context, epoch_ns, now_us)
+                self._calls_this_second += 1
+                self._record_call(call, context, epoch_ns, now_us)
 
-    def _make(self, call: TracedCall, context: bytes, epoch_ns: int, now_us: int) -> None:
+    def _record_call(self, call: TracedCall, context: bytes, epoch_ns: int, now_us: int) -> None:
         parent = SpanContext(
             int.from_bytes(context[:16], "big"),
             int.from_bytes(context[16:24], "big"),
@@ -64,9 +64,11 @@ class ServedSpans:
                 "quorate.entry_records": call.together,
             },
         )
-        inside, began_us = trace.set_span_in_context(span), call.arrived_us
+        step_context, began_us = trace.set_span_in_context(span), call.arrived_us
         for step, ended_us in (*call.steps, ("answer", now_us)):
-            part = self._tracer.start_span(step, context=inside, start_time=epoch_ns + began_us * 1000)
+            step_span = self._tracer.start_span(
+                step, context=step_context, start_time=epoch_ns + began_us * 1000
+            )
             began_us = max(began_us, ended_us)
-            part.end(epoch_ns + began_us * 1000)
+            step_span.end(epoch_ns + began_us * 1000)
         span.end(epoch_ns + now_us * 1000)

@@ -17,7 +17,7 @@ import trio
 
 from quorate.primitives.host.partitions.history import EVENT_ID, HAS_PREVIOUS, HEAD, KEPT, history_prefix
 from quorate.primitives.host.partitions.instances import instance_key
-from quorate.primitives.host.rows.layout import TARGET, after
+from quorate.primitives.host.rows.layout import TARGET, prefix_end
 from quorate.primitives.registry import machines
 from quorate.primitives.types.kv.machine_leases import LEASES
 from quorate.primitives.types.log.machine import CONSUMERS
@@ -28,15 +28,15 @@ from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import StateView, StoredStates
 from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.system.quotas import Kind
+from quorate.shards.replica.system.quotas import QuotaKind
 
 PAUSE_S: Final = 0.02
 """Pause between two slices. So counting takes a few percent of a CPU."""
 SLICE_ROWS: Final = 500
 SLICE_BYTES: Final = 256 << 10
-KEPT_S: Final = 600.0
+RETENTION_S: Final = 600.0
 """The node forgets a count if the leader of group 0 has not asked for it for this long."""
-_WITHOUT_EVENTS: Final[Mapping[str, tuple[int, ...]]] = {
+_EVENTLESS_TABLES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(
         ("map", "sorted_map", "set", "sorted_set", "counter_map", "multimap", "list", "tree"), ()
     ),
@@ -65,7 +65,7 @@ class _Count(NamedTuple):
     slices after its last event, so its size is settled only when two counts agree."""
 
 
-_Line = dict[bytes, tuple[GroupId, float]]
+_CountQueue = dict[bytes, tuple[GroupId, float]]
 """The partitions to count, in order, keyed by their ``layout.TARGET``. Each has its group and the time at
 which it became due."""
 
@@ -81,18 +81,18 @@ class StoredBytes:
         self._store: Final = store
         self._counts: Final[dict[bytes, _Count]] = {}
         """The last count of each partition, by its ``layout.TARGET``."""
-        self._asked: Final[dict[bytes, float]] = {}
+        self._last_asked_s: Final[dict[bytes, float]] = {}
         """When the leader of group 0 last asked for each partition."""
-        self._due: Final[dict[bytes, _Line]] = {}
+        self._due: Final[dict[bytes, _CountQueue]] = {}
         """For each partition that waits for a count, by its target: the queue in which it waits."""
-        self._new_lines: list[_Line] = []
-        self._turn: Final = trio.StrictFIFOLock()
+        self._new_queues: list[_CountQueue] = []
+        self._pause_lock: Final = trio.StrictFIFOLock()
         self._is_due = trio.Event()
         self._keeps_history: Final = {type_ for type_, machine in machines().items() if machine.KEEPS_HISTORY}
-        self._without_events: Final = {
-            type_: _WITHOUT_EVENTS.get(machine.NAME) for type_, machine in machines().items()
+        self._eventless_tables: Final = {
+            type_: _EVENTLESS_TABLES.get(machine.NAME) for type_, machine in machines().items()
         }
-        self._free: Final = {type_ for type_, machine in machines().items() if machine.IDLE_MS}
+        self._exempt_types: Final = {type_ for type_, machine in machines().items() if machine.IDLE_MS}
         """Types that count for no quota, since the cluster removes them when they are idle."""
 
     def use(self, primitives: bytes, renew: bool) -> dict[str, int]:
@@ -104,42 +104,44 @@ class StoredBytes:
         count; and ``waited_s``, the longest such wait. ``bytes G`` and ``uncounted G`` are the shares of the
         group G. All are numbers, since the leader of group 0 may run a release that adds them up.
         """
-        now, led = trio.current_time(), list(self._led(primitives))
+        now, led_partitions = trio.current_time(), list(self._iter_led_partitions(primitives))
         if renew:
-            self._schedule(led, now)
+            self._schedule(led_partitions, now)
         sizes, uncounted = Counter[GroupId](), Counter[GroupId]()
-        for target, group in led:
+        for target, group in led_partitions:
             count = self._counts.get(target)
             sizes[group] += 0 if count is None else count.size
             uncounted[group] += count is None
-        waits = [now - self._due[target][target][1] for target, _ in led if target in self._due]
+        waits = [now - self._due[target][target][1] for target, _ in led_partitions if target in self._due]
         return {
-            "partitions": len(led),
+            "partitions": len(led_partitions),
             "uncounted": uncounted.total(),
             "due": len(waits),
             "waited_s": int(max(waits, default=0)),
-            Kind.BYTES: sizes.total(),
+            QuotaKind.BYTES: sizes.total(),
             **{f"bytes {group}": size for group, size in sizes.items()},
             **{f"uncounted {group}": count for group, count in uncounted.items()},
         }
 
-    def _schedule(self, led: list[tuple[bytes, GroupId]], now: float) -> None:
+    def _schedule(self, led_partitions: list[tuple[bytes, GroupId]], now: float) -> None:
         """Adds the partitions that may have changed to their namespace's queue. A request does not name its
         namespace, so this uses the queue in which any of the partitions still waits, or else starts a new
         queue."""
-        running = next((self._due[target] for target, _ in led if target in self._due), None)
-        line: _Line = {} if running is None else running
-        for target, group in led:
+        existing_queue = next(
+            (self._due[target] for target, _ in led_partitions if target in self._due), None
+        )
+        queue: _CountQueue = {} if existing_queue is None else existing_queue
+        for target, group in led_partitions:
             driver, count = self._groups[group], self._counts.get(target)
-            self._asked[target] = now
+            self._last_asked_s[target] = now
             is_current = count is not None and count[1:3] == (driver.epoch, driver.applying.flushed_index)
             if not is_current and target not in self._due:
-                line[target], self._due[target] = (group, now), line
-        if line and running is None:
-            self._new_lines.append(line)
+                queue[target], self._due[target] = (group, now), queue
+        if queue and existing_queue is None:
+            self._new_queues.append(queue)
             self._is_due.set()
 
-    def _led(self, primitives: bytes) -> Iterator[tuple[bytes, GroupId]]:
+    def _iter_led_partitions(self, primitives: bytes) -> Iterator[tuple[bytes, GroupId]]:
         """Yields the target and the group of each partition of ``primitives`` whose group this node leads."""
         shard_map, groups = self._cluster.shard_map, self._groups
         if shard_map is None:
@@ -147,78 +149,82 @@ class StoredBytes:
         for slot, revision, partitions in PRIMITIVE.iter_unpack(primitives):
             primitive = PrimitiveId(SlotId(slot), Revision(revision))
             for partition in range(max(1, partitions)):
-                place = slot_of_partition(shard_map.salt, primitive, partition) if partitions else slot
-                group = shard_map.group(place)
+                partition_slot = (
+                    slot_of_partition(shard_map.salt, primitive, partition) if partitions else slot
+                )
+                group = shard_map.group(partition_slot)
                 driver = groups.get(group)
                 if driver is not None and driver.leads:
-                    yield TARGET.pack(place, slot, revision, partition), group
+                    yield TARGET.pack(partition_slot, slot, revision, partition), group
 
     async def run(self) -> None:
         """Counts the partitions in ``_due``, until cancelled."""
         async with trio.open_nursery() as nursery:
             while True:
                 await self._is_due.wait()
-                lines, self._new_lines, self._is_due = self._new_lines, [], trio.Event()
-                for line in lines:
-                    nursery.start_soon(self._count_line, line)
-                self._forget()
+                queues, self._new_queues, self._is_due = self._new_queues, [], trio.Event()
+                for queue in queues:
+                    nursery.start_soon(self._count_queue, queue)
+                self._forget_old_counts()
 
-    async def _count_line(self, line: _Line) -> None:
-        while line:
-            target, (group, _) = next(iter(line.items()))
+    async def _count_queue(self, queue: _CountQueue) -> None:
+        while queue:
+            target, (group, _) = next(iter(queue.items()))
             driver = self._groups.get(group)
             if driver is not None:
                 rows = self._store.state_snapshot(group, driver.epoch)
                 index = driver.applying.flushed_index
-                self._counts[target] = await self._count(target, rows, driver.epoch, index)
-            del line[target], self._due[target]
+                self._counts[target] = await self._count_partition(target, rows, driver.epoch, index)
+            del queue[target], self._due[target]
             await trio.lowlevel.checkpoint()
 
     async def _pause(self) -> None:
         """Pauses between two slices, and lets each other queue read a slice. The pauses run one at a time, so
         all queues together read no faster than a single one."""
-        async with self._turn:
+        async with self._pause_lock:
             await trio.sleep(PAUSE_S)
 
-    def _forget(self) -> None:
+    def _forget_old_counts(self) -> None:
         """Forgets the counts that are not needed any more."""
-        old = trio.current_time() - KEPT_S
-        for target in [target for target, at in self._asked.items() if at < old]:
-            del self._asked[target]
+        cutoff_s = trio.current_time() - RETENTION_S
+        for target in [target for target, asked_s in self._last_asked_s.items() if asked_s < cutoff_s]:
+            del self._last_asked_s[target]
             self._counts.pop(target, None)
 
-    async def _count(self, target: bytes, rows: StateView, epoch: int, index: int) -> _Count:
+    async def _count_partition(self, target: bytes, rows: StateView, epoch: int, index: int) -> _Count:
         slot, primitive_slot, revision, partition = TARGET.unpack(target)
-        place = slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition
-        instance = rows.get(instance_key(*place))
-        if instance is None or instance[0] in self._free:
+        location = slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition
+        instance = rows.get(instance_key(*location))
+        if instance is None or instance[0] in self._exempt_types:
             return _Count(0, epoch, index, None, True)
-        history = history_prefix(*place)
-        tables, known = self._without_events.get(instance[0]), self._counts.get(target)
+        history = history_prefix(*location)
+        tables, previous_count = self._eventless_tables.get(instance[0]), self._counts.get(target)
         events = None if tables is None else rows.get(history)
         keeps_history = instance[0] in self._keeps_history
         if events is not None:
             for table in tables or ():
-                events += U64.pack(await _sum(rows, target + bytes((table,)), self._pause))
-        if known is not None and (events is None or (known.epoch, known.events) != (epoch, events)):
-            known = None
-        if known is not None and known.is_settled:
-            return known._replace(applied=index)
-        size = await _sum(rows, target, self._pause)
-        size += await _sum(rows, history, self._pause, live_only=not keeps_history)
-        is_settled = not keeps_history or (known is not None and known.size == size)
+                events += U64.pack(await _sum_row_bytes(rows, target + bytes((table,)), self._pause))
+        if previous_count is not None and (
+            events is None or (previous_count.epoch, previous_count.events) != (epoch, events)
+        ):
+            previous_count = None
+        if previous_count is not None and previous_count.is_settled:
+            return previous_count._replace(applied=index)
+        size = await _sum_row_bytes(rows, target, self._pause)
+        size += await _sum_row_bytes(rows, history, self._pause, live_only=not keeps_history)
+        is_settled = not keeps_history or (previous_count is not None and previous_count.size == size)
         return _Count(size, epoch, index, events, is_settled)
 
 
-async def _sum(
+async def _sum_row_bytes(
     rows: StateView, prefix: bytes, pause: Callable[[], Awaitable[None]], *, live_only: bool = False
 ) -> int:
     """Returns the total size of the rows under ``prefix``, not counting the prefix. With ``live_only``, the
     rows are events, and only those that hold a current value count. It reads them newest first, since each
     event names the one that it replaced."""
-    size = count = read = 0
+    size = slice_rows = slice_bytes = 0
     replaced: set[bytes] = set()
-    for key, row in rows.scan(prefix + b"\0", after(prefix), reverse=live_only):
+    for key, row in rows.scan(prefix + b"\0", prefix_end(prefix), reverse=live_only):
         is_live = True
         if live_only:
             event = key[len(prefix) :]
@@ -228,9 +234,9 @@ async def _sum(
                 replaced.add(row[HEAD.size : HEAD.size + EVENT_ID.size])
         if is_live:
             size += len(key) - len(prefix) + len(row)
-        count += 1
-        read += len(row)
-        if count >= SLICE_ROWS or read >= SLICE_BYTES:
-            count = read = 0
+        slice_rows += 1
+        slice_bytes += len(row)
+        if slice_rows >= SLICE_ROWS or slice_bytes >= SLICE_BYTES:
+            slice_rows = slice_bytes = 0
             await pause()
     return size

@@ -149,9 +149,9 @@ def test_a_computed_entry_holds_its_lease_until_the_handle_removes_it(client: Cl
     entries = client.map("computed for a session")
     assert [entries.compute("k", lambda n: n + 1, 0, session=True) for _ in range(2)] == [1, 2]
     assert entries.entry("k").session is not None
-    assert len(entries._inner._bound) == 1
+    assert len(entries._inner._session_entries) == 1
     assert entries.remove("k")
-    assert not entries._inner._bound
+    assert not entries._inner._session_entries
 
 
 def test_functions_and_iterables_run_in_the_calling_thread(client: Client) -> None:

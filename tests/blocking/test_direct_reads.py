@@ -35,7 +35,7 @@ pytestmark = pytest.mark.cluster
 @pytest.fixture(autouse=True)
 def patience(monkeypatch):
     """A busy host must not send the reads through the session."""
-    monkeypatch.setattr(direct, "PATIENCE_SECONDS", 1.0)
+    monkeypatch.setattr(direct, "DIRECT_READ_SECONDS", 1.0)
 
 
 def warm(client, name):
@@ -77,10 +77,10 @@ def test_a_read_overtakes_no_submitted_write(client) -> None:
 def test_reads_go_through_the_session_while_a_watch_is_open(client) -> None:
     value = warm(client, "direct watched")
     with value.watch() as events:
-        before = port(client).answered
+        before = port(client).answered_count
         value.set(1)
         assert {value.get() for _ in range(MANY)} == {next(events).value} == {1}
-        assert port(client).answered == before
+        assert port(client).answered_count == before
     assert directly(client, value.get) == 1
 
 
@@ -92,7 +92,7 @@ def test_a_connection_that_the_node_does_not_know_as_spare_is_closed(client, mon
     value.set(1)
     assert {value.get() for _ in range(MANY)} == {1}
     wait_until(lambda: not port(client)._dialling)
-    assert (port(client).answered, port(client)._connections, len(port(client)._redials)) == (0, {}, 1)
+    assert (port(client).answered_count, port(client)._connections, len(port(client)._redials)) == (0, {}, 1)
 
 
 def test_a_slow_greeting_delays_no_read_and_its_connection_is_kept(client, monkeypatch) -> None:
@@ -113,11 +113,11 @@ def test_a_slow_greeting_delays_no_read_and_its_connection_is_kept(client, monke
 
 
 def test_a_node_that_always_answers_too_late_is_dialled_ever_more_rarely(client, monkeypatch) -> None:
-    monkeypatch.setattr(direct, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(direct, "DIRECT_READ_SECONDS", 0)
     value = client.value("direct too far")
     value.set(1)
     wait_until(lambda: value.get() and any(pause >= 2 for _, pause in port(client)._redials.values()))
-    assert not port(client).answered
+    assert not port(client).answered_count
 
 
 def test_a_connection_that_is_reset_sends_the_read_through_the_session(client) -> None:
@@ -138,7 +138,7 @@ def test_closing_ends_a_reading_thread_and_its_connection(client) -> None:
     with ThreadPoolExecutor(1) as pool:
         reading = pool.submit(lambda: any(value.get() for _ in count()))
         try:
-            wait_until(lambda: port(client).answered > 10)
+            wait_until(lambda: port(client).answered_count > 10)
         finally:
             client.close()
         assert isinstance(reading.exception(GUARD_S), ClientClosed)
@@ -149,7 +149,7 @@ def test_closing_ends_a_reading_thread_and_its_connection(client) -> None:
 def test_a_handlers_error_reaches_the_program_and_leaves_no_old_answer(node, client, monkeypatch, error):
     value, wait, waiting = (
         warm(client, "direct interrupted"),
-        read_connection.ReadConnection._wait,
+        read_connection.ReadConnection._wait_readable,
         threading.Event(),
     )
 
@@ -162,7 +162,7 @@ def test_a_handlers_error_reaches_the_program_and_leaves_no_old_answer(node, cli
             signal.raise_signal(signal.SIGUSR1)
         wait(self, until)
 
-    monkeypatch.setattr(read_connection.ReadConnection, "_wait", interrupted_wait)
+    monkeypatch.setattr(read_connection.ReadConnection, "_wait_readable", interrupted_wait)
     previous = signal.signal(signal.SIGUSR1, handler)
     try:
         with pytest.raises(type(error)) as raised:
@@ -248,7 +248,7 @@ def test_reads_use_the_sessions_certificate(tmp_path) -> None:
 
 @pytest.mark.long("faults")
 def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(monkeypatch) -> None:
-    monkeypatch.setattr(direct, "READS_BEFORE", 0)  # So reads stay direct in the middle of each fault.
+    monkeypatch.setattr(direct, "WARMUP_READS", 0)  # So reads stay direct in the middle of each fault.
     story, recording, over, numbers = Story("map"), threading.Lock(), threading.Event(), count()
 
     def work(client, seed):
@@ -271,8 +271,8 @@ def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(
                 process = f"p{next(numbers)}"
 
     def read_on():
-        for client, goal in [(client, port(client).answered + 50) for client in clients[1:]]:
-            wait_until(lambda: port(client).answered > goal or any(one.done() for one in workers))  # noqa: B023
+        for client, goal in [(client, port(client).answered_count + 50) for client in clients[1:]]:
+            wait_until(lambda: port(client).answered_count > goal or any(one.done() for one in workers))  # noqa: B023
 
     with steady_cluster(3, groups=3) as cluster, ExitStack() as stack:
         clients = [stack.enter_context(cluster.blocking_client(session_timeout=GUARD_S)) for _ in range(4)]
@@ -296,5 +296,5 @@ def test_histories_are_linearizable_through_failovers_partitions_and_slot_moves(
         over.set()
         for worker in workers:
             worker.result()
-        assert sum(port(client).answered for client in clients) > 3000
+        assert sum(port(client).answered_count for client in clients) > 3000
     assert story.reason() == ""

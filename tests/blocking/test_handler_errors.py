@@ -52,8 +52,8 @@ def no_collections():
 @pytest.fixture(params=["installed", pytest.param("plain", marks=pytest.mark.interpreted)])
 def orders(client, monkeypatch):
     """A map whose reads are direct again at once after an error."""
-    monkeypatch.setattr(direct, "PATIENCE_SECONDS", 1.0)
-    monkeypatch.setattr(direct, "READS_BEFORE", 1)
+    monkeypatch.setattr(direct, "DIRECT_READ_SECONDS", 1.0)
+    monkeypatch.setattr(direct, "WARMUP_READS", 1)
     monkeypatch.setattr(direct, "_REDIAL_SECONDS", 0)
     orders = client.map("handler errors")
     orders.put("ann", VALUE)
@@ -83,13 +83,13 @@ def raised_at(place, error, read):
 def test_an_error_at_any_place_of_a_read_arrives_unchanged(client, orders, error):
     for place in count():
         assert directly(client, lambda: orders.get("ann")) == VALUE
-        before = port(client).answered
+        before = port(client).answered_count
         caught = raised_at(place, error, lambda: orders.entry("ann"))
         if caught is None:
             break
         assert caught is error, place
     assert place > 20
-    assert port(client).answered == before + 1
+    assert port(client).answered_count == before + 1
 
 
 # The signal may come between the making of a coroutine and its first step.

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 import quorate.blocking
-from quorate.primitives.handles.copies import as_it_is_now
+from quorate.primitives.handles.copies import copy_argument
 from quorate.router.blocking import order
 from tests.helpers.chance import SEED
 from tests.helpers.steady import steady_cluster
@@ -122,7 +122,7 @@ async def test_a_waiting_transaction_holds_up_only_its_own_primitives_until_it_i
             begun.append(names)
             await trio.sleep_forever()
 
-        turn = order.turn_across_groups(client.counter(name)._find().add for name in names)
+        turn = order.make_transaction_turn(client.counter(name)._resolve().add for name in names)
         with trio.CancelScope() as scopes[names]:
             await lanes.run("a thread", turn, begin)
 
@@ -188,8 +188,8 @@ def test_objects_are_copied_and_what_is_no_value_is_left_to_the_call():
 
     user, endless = User(["a"]), []
     endless.append(endless)
-    assert as_it_is_now(user) == user and as_it_is_now(user).names is not user.names
-    assert as_it_is_now(endless) is endless
+    assert copy_argument(user) == user and copy_argument(user).names is not user.names
+    assert copy_argument(endless) is endless
 
 
 @dataclass(frozen=True)
@@ -206,7 +206,7 @@ class Guarded:
 def test_what_deepcopy_refuses_is_taken_at_the_call_too():
     source = {"k": [1]}
     record, step = Guarded(source["k"]), quorate.step(source.update, source.values(), more=source)
-    copies = as_it_is_now([record, MappingProxyType(source), source.values(), step])
+    copies = copy_argument([record, MappingProxyType(source), source.values(), step])
     source["k"].append(2)
     assert copies[:3] == [Guarded([1]), {"k": [1]}, [[1]]]
     assert (copies[3].arguments, copies[3].options) == (([[1]],), {"more": {"k": [1]}})

@@ -54,7 +54,7 @@ WAITS = {
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
     """So only the answer "it would wait" can end a call."""
-    monkeypatch.setattr(calls, "AT_ONCE_SECONDS", GUARD_S)
+    monkeypatch.setattr(calls, "ZERO_TIMEOUT_SECONDS", GUARD_S)
 
 
 @pytest.mark.parametrize("kind", WAITS)

@@ -6,10 +6,10 @@ import pytest
 import trio
 
 import quorate
-from quorate.ops.cli.access_lists import access_rows, access_summary
+from quorate.ops.cli.access_lists import fetch_access_rows, fetch_access_summary
 from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.new_tokens import new_token
-from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS
+from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS
 
 pytestmark = pytest.mark.cluster
 USERS, ROLES, TOKENS = 50, 60, 300
@@ -53,9 +53,9 @@ def test_commands_work_beyond_the_size_of_one_answer(node, run):
 async def test_an_older_leader_gives_the_whole_answer(kind):
     async def ask(operation, *arguments):
         if arguments:
-            raise kind(OTHER_ARGUMENTS)
+            raise kind(WRONG_ARGUMENTS)
         return {"on": True, "you": "root", "users": [{"name": "root"}], "roles": [], "tokens": []}
 
-    assert await access_rows(ask, "users") == [{"name": "root"}]
-    summary = await access_summary(ask)
+    assert await fetch_access_rows(ask, "users") == [{"name": "root"}]
+    summary = await fetch_access_summary(ask)
     assert (summary["on"], summary["you"], summary["user_count"]) == (True, "root", 1)

@@ -72,7 +72,7 @@ async def test_commands_succeed_while_leaders_change_and_after_one_is_lost(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They run in this process, since an election may be over before another process has started."""
-    monkeypatch.setattr("quorate.ops.cli.common.ELECTION_S", 60.0)
+    monkeypatch.setattr("quorate.ops.cli.common.ELECTION_WAIT_S", 60.0)
     common = Naming(url=cluster.url("n1"), timeout=GUARD_S)
     commands = (status, group.ls, partial(primitive.info, "kept"), partial(slot.locate, "kept"))
 

@@ -362,7 +362,7 @@ async def test_misuse_is_refused_with_its_remedy(shop, threaded):
             (ValueError, "use transact", tx.step, queue.poll),
             (ValueError, "use transact", tx.step, shop.lock("l").try_acquire),
             (ValueError, "tx.get", tx.step, entries.get, "k"),
-            (ValueError, "another client", tx.get, threaded.map("m")._find(), "k"),
+            (ValueError, "another client", tx.get, threaded.map("m")._resolve(), "k"),
             (TypeError, "tx.step for other types", tx.get, queue),
             (TypeError, "tx.step\\(counter.add", tx.put, shop.counter("c"), 1),
             (TypeError, "sorted_map", tx.range, entries),
@@ -396,7 +396,7 @@ def test_every_method_that_returns_a_grant_counts_as_taking():
         for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction)
         if name[0] != "_" and grants & set(re.findall(r"\w+", method.__annotations__["return"]))
     }
-    assert {"try_acquire", "take_many"} <= taking <= atomically.TAKING
+    assert {"try_acquire", "take_many"} <= taking <= atomically.ACQUIRING_METHODS
 
 
 def test_threads_run_their_own_functions(threaded):

@@ -11,13 +11,13 @@ import pytest
 import trio
 
 from quorate import connect
-from quorate.bench.harness.launcher import CODE, Child, environment
+from quorate.bench.harness.launcher import CODE, Child, child_environment
 from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.bench.verify.checker.books import Booking
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.bank import BankWorkload, Branch
-from quorate.bench.verify.world.attempts import leftovers
-from quorate.ops.backups.restoring import Reading
+from quorate.bench.verify.world.attempts import find_leftover_rows
+from quorate.ops.backups.restoring import BackupScan
 from tests.compat.former import take_former_release
 from tests.helpers import databases, teller
 from tests.helpers.chance import SEED
@@ -61,7 +61,7 @@ def transfers_in(*journals):
 
 def unfinished(backup):
     """The reservations, decisions and parked timers in a backup."""
-    return [*leftovers(key for _, rows in Reading(backup).steps() for key, _ in rows)]
+    return [*find_leftover_rows(key for _, rows in BackupScan(backup).steps() for key, _ in rows)]
 
 
 async def with_client(url, use):
@@ -92,7 +92,7 @@ class Bank:
         self.journals.append(journal := Journal(path))
         number = SEED % 100 * 10 + len(self.journals)
         command = [sys.executable, "-P", teller.__file__, self.url, str(number), path]
-        child = Child(command, path.with_suffix(".log"), stdin=subprocess.PIPE, env=environment(code))
+        child = Child(command, path.with_suffix(".log"), stdin=subprocess.PIPE, env=child_environment(code))
         self.stack.enter_context(child.process)
         self.stack.callback(child.end, signal.SIGKILL)
         self.running[journal] = child
@@ -164,7 +164,7 @@ class Bank:
         for backup, acknowledged in self.backups.items():
             with restored(backup) as url:
                 books, _ = trio.run(with_client, url, lambda client: Branch(client, bank.name).books())
-            assert [*books.imbalances()] == [], backup
+            assert [*books.find_imbalances()] == [], backup
             assert acknowledged <= books.receipts.keys(), backup
 
 

@@ -18,9 +18,9 @@ from quorate.bench.load.runs.loader import measure
 from quorate.bench.load.runs.operations import BACKLOG
 from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed
 from quorate.bench.load.runs.registry import SUBJECTS
-from quorate.bench.load.runs.results import Shape, read
-from quorate.bench.load.runs.runner import Costs, StepFailed, run_idle_watchers, run_load
-from quorate.bench.load.runs.scenarios import FANOUT, QUIET, _watch, _watch_request
+from quorate.bench.load.runs.results import Shape, read_run
+from quorate.bench.load.runs.runner import CostObserver, StepFailed, run_idle_watchers, run_load
+from quorate.bench.load.runs.scenarios import FANOUT, QUIET_MAP, _make_watch_request, _watch
 from quorate.bench.load.runs.subjects import Cluster, Subject
 from quorate.bench.load.runs.workloads import DRAINS
 from quorate.bench.load.targets.connections import Dialer
@@ -39,7 +39,7 @@ IDLE = Shape(workload="write", callers=1, idle_watchers=3)
 async def test_a_watcher_begins_after_the_preparation_whatever_its_replica_has_applied(node: Node) -> None:
     board, (address,) = Board(1), parse_url(node.url).addresses
     async with connect(node.url) as client, trio.open_nursery() as nursery:
-        request = await _watch_request(client, FANOUT)
+        request = await _make_watch_request(client, FANOUT)
         await client.map(FANOUT, pinned=True).put(0, "before the watcher connects")
         await nursery.start(_watch, Dialer(node.url), address, request, partial(board.receive, 0))
         with trio.fail_after(GUARD_S):
@@ -52,7 +52,7 @@ def system(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[Subject, Cluster]]:
     subject = SUBJECTS[request.param]
-    if (reason := subject.missing()) is not None:
+    if (reason := subject.why_unavailable()) is not None:
         pytest.skip(reason)
     cluster = subject.start(tmp_path_factory.mktemp("cluster"), 1, 1)
     yield subject, cluster
@@ -64,7 +64,9 @@ def test_at_a_rate_each_due_put_reaches_each_watcher(system: tuple[Subject, Clus
     subject, cluster = system
     watchers = 5 if "watchers" in subject.options else 1000
     shape = Shape(workload="fanout", callers=1, nodes=1, keys=1, rate=10.0, watchers=watchers)
-    load = run_load(subject.load(cluster, shape, 0.35, 0.15), 2 * GUARD_S, Costs(cluster), cluster.pids)
+    load = run_load(
+        subject.load(cluster, shape, 0.35, 0.15), 2 * GUARD_S, CostObserver(cluster), cluster.pids
+    )
     assert load.operations == watchers * (4 - load.extra.get("given_up_calls", 0))
 
 
@@ -87,7 +89,7 @@ def test_a_measurement_fails_if_its_idle_watchers_stop(system: tuple[Subject, Cl
         before = set(children())
         with run_idle_watchers(subject, cluster, IDLE, GUARD_S), blocking.connect(cluster.target) as client:
             (pid,) = set(children()) - before
-            client.map(QUIET).delete()
+            client.map(QUIET_MAP).delete()
             os.waitid(os.P_PID, int(pid), os.WEXITED | os.WNOWAIT)
 
     def children() -> list[str]:
@@ -104,7 +106,7 @@ def test_a_run_names_its_watchers_and_can_be_repeated(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert "16 groups, 2 idle watchers, 1 caller\n" in done.stdout
     assert "16 groups, 2 idle watchers, 3 watchers, 1 caller\n" in done.stdout
-    assert read(tmp_path / "run.json").command.endswith(watching)
+    assert read_run(tmp_path / "run.json").command.endswith(watching)
 
 
 @pytest.mark.parametrize("workload", DRAINS)

@@ -10,10 +10,10 @@ import trio
 
 from quorate.bench.load.fleet import checks
 from quorate.bench.load.fleet.systems import SYSTEMS
-from quorate.bench.load.runs.loader import CALLS, measure
+from quorate.bench.load.runs.loader import CALL_WORKLOADS, measure
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.registry import SUBJECTS
-from quorate.bench.load.runs.results import Shape, read
+from quorate.bench.load.runs.results import Shape, read_run
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import quorate
@@ -22,7 +22,7 @@ from tests.helpers.waiting import GUARD_S
 pytestmark = [pytest.mark.cluster, pytest.mark.long("laboratory")]
 
 
-@pytest.mark.parametrize("workload", [name for name in CALLS if name != "sessions"])
+@pytest.mark.parametrize("workload", [name for name in CALL_WORKLOADS if name != "sessions"])
 async def test_every_load_is_answered_through_several_clients(node: Node, workload: str) -> None:
     shape, marks = Shape(workload=workload, callers=4, clients=3, keys=20), list[str]()
     arguments = LoaderArguments(target=node.url, shape=shape, seconds=0.1, warm_up=0.0)
@@ -34,7 +34,7 @@ async def test_every_load_is_answered_through_several_clients(node: Node, worklo
 async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: Node) -> None:
     program = SYSTEMS["quorate"](node.url).program
     with trio.fail_after(GUARD_S):
-        async with checks.started(program, node.url, 5, clients_each=3) as holders:
+        async with checks.start_holders(program, node.url, 5, clients_each=3) as holders:
             first = await holders.check()
             async with connect(node.url) as client:
                 assert await client.lock("bench-held-3-1").delete()
@@ -47,7 +47,7 @@ async def test_holders_of_several_processes_count_exactly_the_lost_locks(node: N
 async def test_bare_holders_count_the_locks_that_expired_while_they_were_frozen(node: Node) -> None:
     program = SYSTEMS["quorate-bare"](node.url).program
     with trio.fail_after(GUARD_S + checks.SESSION_SECONDS):
-        async with checks.started(program, node.url, 5, clients_each=3) as holders:
+        async with checks.start_holders(program, node.url, 5, clients_each=3) as holders:
             first = await holders.check()
             frozen, _ = holders._processes[1]
             frozen.send_signal(signal.SIGSTOP)
@@ -69,7 +69,7 @@ async def test_a_process_of_holders_exits_at_the_end_of_its_input(node: Node, sy
 @pytest.mark.parametrize("workload", ["hold-kill", "hold-restart"])
 @pytest.mark.parametrize("subject", ["quorate", "quorate-bare", "etcd-native"])
 def test_holders_are_served_again_after_servers_exit(subject: str, workload: str, tmp_path: Path) -> None:
-    if missing := SUBJECTS[subject].missing():
+    if missing := SUBJECTS[subject].why_unavailable():
         pytest.skip(missing)
     file = tmp_path / "run.json"
     done = quorate(
@@ -92,7 +92,7 @@ def test_holders_are_served_again_after_servers_exit(subject: str, workload: str
         timeout=4 * GUARD_S,
     )
     assert done.returncode == 0, done.stderr
-    [found] = read(file).measurements
+    [found] = read_run(file).measurements
     assert found.cost is None, "a server was replaced"
     assert found.load.extra.keys() == {
         "servers_cores",

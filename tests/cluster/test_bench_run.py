@@ -10,12 +10,12 @@ import trio
 
 from quorate.bench.load.runs.choices import pair_chooser
 from quorate.bench.load.runs.loader import MODULE, WORKLOADS, measure
-from quorate.bench.load.runs.operations import ENTRIES, accounts_of, entries, operation, prepare
+from quorate.bench.load.runs.operations import ENTRIES, make_operation, open_accounts, open_entries, prepare
 from quorate.bench.load.runs.quorate_subject import QUORATE, QUORATE_EMBEDDED, Embedded
-from quorate.bench.load.runs.recording import CUT_SHORT, LoaderArguments, key_names
-from quorate.bench.load.runs.results import Load, Shape, read
-from quorate.bench.load.runs.runner import Costs, LoadInterrupted, run_load
-from quorate.bench.load.runs.scenarios import fan_out
+from quorate.bench.load.runs.recording import INTERRUPTED_WARNING, LoaderArguments, key_names
+from quorate.bench.load.runs.results import Load, Shape, read_run
+from quorate.bench.load.runs.runner import CostObserver, LoadInterrupted, run_load
+from quorate.bench.load.runs.scenarios import run_fanout
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import environment, quorate
@@ -53,9 +53,9 @@ async def test_each_of_many_conflicting_transfers_takes_effect_once(node: Node, 
                     payer, payee = pair_chooser(shape, caller)()
                     expected[payer] -= 1
                     expected[payee] += 1
-                    nursery.start_soon(operation(client, node.url, shape, caller))
+                    nursery.start_soon(make_operation(client, node.url, shape, caller))
         assert any(expected.values())
-        assert await accounts_of(client, shape).get_many(expected) == expected
+        assert await open_accounts(client, shape).get_many(expected) == expected
 
 
 async def test_with_many_groups_each_has_a_partition(node: Node) -> None:
@@ -65,7 +65,7 @@ async def test_with_many_groups_each_has_a_partition(node: Node) -> None:
         with trio.fail_after(GUARD_S):
             await prepare(client, shape)
         assert [one.partitions async for one in client.primitives(name)] == [64]
-        assert await entries(client, shape).size() == 500
+        assert await open_entries(client, shape).size() == 500
 
 
 async def test_at_a_rate_every_due_call_is_made(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,7 +78,7 @@ async def test_at_a_rate_every_due_call_is_made(node: Node, monkeypatch: pytest.
 async def test_every_change_reaches_every_watcher_once(node: Node) -> None:
     shape = Shape(workload="fanout", callers=2, watchers=30)
     arguments = LoaderArguments(target=node.url, shape=shape, seconds=0.3, warm_up=0.05)
-    load = await fan_out(arguments, lambda: None)
+    load = await run_fanout(arguments, lambda: None)
     assert load.operations > 0
     assert load.operations == pytest.approx(30 * load.extra["writes_per_s"] * load.seconds)
 
@@ -109,7 +109,7 @@ def test_a_run_with_a_killed_node_keeps_its_results(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert f"quorate: the results are in {file}" in done.stderr
     assert "write" in done.stdout
-    found = read(file)
+    found = read_run(file)
     assert found.failed == []
     assert found.command.startswith("quorate bench run --subjects quorate --workloads write,recovery")
     assert [one.name for one in found.subjects] == ["quorate"]
@@ -171,9 +171,9 @@ def test_an_interrupted_load_has_the_results_of_all_its_processes(node: Node, pr
     shape = Shape(workload="mixed", callers=16, keys=20, read_share=0.5, processes=processes)
     command = LoaderArguments(target=node.url, shape=shape, seconds=GUARD_S, warm_up=0.05).command(MODULE)
     with pytest.raises(KeyboardInterrupt) as raised:
-        run_load(command, GUARD_S, Costs(Embedded(node.url)), [], interrupt)
+        run_load(command, GUARD_S, CostObserver(Embedded(node.url)), [], interrupt)
     assert isinstance(raised.value, LoadInterrupted)
     load = raised.value.load
-    assert CUT_SHORT in load.warnings
+    assert INTERRUPTED_WARNING in load.warnings
     assert load.operations == sum(second.operations for second in load.series)
     assert load.operations == load.kinds["read"].operations + load.kinds["write"].operations

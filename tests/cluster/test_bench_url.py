@@ -17,9 +17,9 @@ from quorate.bench.load.fleet.systems import SYSTEMS
 from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.quorate_subject import QUORATE
 from quorate.bench.load.runs.recording import LoaderArguments
-from quorate.bench.load.runs.results import Shape, read
+from quorate.bench.load.runs.results import Shape, read_run
 from quorate.bench.load.runs.workloads import WORKLOADS
-from quorate.bench.load.targets.running_quorate import examine, remove_names
+from quorate.bench.load.targets.running_quorate import inspect_cluster, remove_names
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import connect
 from tests.helpers.devprocess import COMMAND, Dev, environment, quorate
@@ -75,7 +75,7 @@ async def test_every_load_uses_the_settings_and_names_of_its_target(
     secured: Secured, workload: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORATE_TOKEN_FILE", str(secured.tokens / "admin"))
-    url, prefix = secured.url, (await examine(secured.url)).prefix
+    url, prefix = secured.url, (await inspect_cluster(secured.url)).prefix
     clients = 2 if WORKLOADS[workload].spreads else 1
     shape = Shape(workload=workload, callers=2, clients=clients, keys=10, watchers=3)
     arguments = LoaderArguments(target=url, shape=shape, seconds=0.3, warm_up=0.05, prefix=prefix)
@@ -94,7 +94,7 @@ def test_results_describe_the_cluster_and_hold_no_token(secured: Secured, tmp_pa
     file = tmp_path / "run.json"
     done = quorate(*secured.command(file), "--workloads", "write", "--seconds", "0.3")
     assert done.returncode == 0, done.stderr
-    assert [(one.shape.nodes, one.shape.groups) for one in read(file).measurements] == [(1, 2)]
+    assert [(one.shape.nodes, one.shape.groups) for one in read_run(file).measurements] == [(1, 2)]
     assert (secured.tokens / "admin").read_text().strip() not in file.read_text() + done.stdout + done.stderr
     secured.assert_unchanged()
 
@@ -121,7 +121,7 @@ def test_a_terminated_run_removes_its_names(secured: Secured, tmp_path: Path) ->
 
 def test_a_run_outlives_the_only_node_in_its_url() -> None:
     with steady_cluster() as cluster, cluster.blocking_client() as client:
-        running = trio.run(examine, f"quorate://{parse_url(cluster.url).addresses[0]}")
+        running = trio.run(inspect_cluster, f"quorate://{parse_url(cluster.url).addresses[0]}")
         assert set(parse_url(running.target).addresses) == set(parse_url(cluster.url).addresses)
         client.counter(f"{running.prefix}count").set(1)
         cluster.nodes[0].kill()

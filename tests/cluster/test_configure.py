@@ -15,7 +15,9 @@ from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-KINDS = [one.name for one in registry.TYPES if OPERATIONS[registry.handle(one.name).TYPE].has_capacity]
+KINDS = [
+    one.name for one in registry.TYPES if OPERATIONS[registry.load_handle_class(one.name).TYPE].has_capacity
+]
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +58,7 @@ def observed(kind, handle):
 @pytest.mark.parametrize("first", [None, 3])
 @pytest.mark.parametrize("kind", KINDS)
 def test_programs_of_all_deploys_get_the_current_value(cluster, client, kind, first):
-    setting = registry.handle(kind).SETTING
+    setting = registry.load_handle_class(kind).SETTING
 
     def opened(by, number):
         return getattr(by, kind)(f"{kind} {first}", **{setting: number})
@@ -106,7 +108,7 @@ def test_parties_pass_when_their_barrier_needs_no_more(client):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_commands_show_the_current_value_and_tell_of_a_new_name(cluster, kind):
-    setting, name = registry.handle(kind).SETTING, f"shown {kind}"
+    setting, name = registry.load_handle_class(kind).SETTING, f"shown {kind}"
     for number, is_new in ((3, True), (5, False)):
         done = command(kind.replace("_", "-"), "configure", name, f"--{setting}={number}", url=cluster.url)
         assert (done.returncode, "did not exist" in done.stderr) == (0, is_new)

@@ -88,7 +88,7 @@ def urls(cut, probes, api, tmp_path):
 @pytest.fixture
 def leaders_stay(monkeypatch):
     """As where no node reaches all others."""
-    monkeypatch.setattr(cut_links, "LOOKS_MIN", math.inf)
+    monkeypatch.setattr(cut_links, "CHECKS_MIN", math.inf)
 
 
 def run(url, *words):
@@ -135,8 +135,8 @@ def test_a_grpc_program_is_sent_elsewhere_only_if_it_needs_a_leader_behind_the_c
     with Api(api, secret="") as near, Api(api, secret="") as far:
         held = [one.open().call("Lock.Acquire", groups[at]).held for one, at in ((near, 1), (far, 2))]
         cut.update(("n1", "n2"))
-        assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).trouble)
-        assert not near.ping(held[0]).trouble
+        assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).unavailable_reason)
+        assert not near.ping(held[0]).unavailable_reason
 
 
 def group_of(client, name):
@@ -168,7 +168,12 @@ def bad_disk(request, monkeypatch):
     """In this block n3's disk takes no entries, has no room at all, or refuses writes though it has
     space. With ``hangs`` it finishes no sync."""
     is_well, shortages = threading.Event(), []
-    look, check, has_room, sync = DiskSpace._look, DiskSpace.check, DiskSpace.has_room, RocksStore.sync
+    look, check, has_room, sync = (
+        DiskSpace._measure_free,
+        DiskSpace.check,
+        DiskSpace.has_room,
+        RocksStore.sync,
+    )
     is_well.set()
 
     def look_at_little(space):
@@ -205,7 +210,7 @@ def bad_disk(request, monkeypatch):
     elif request.param == "stalls":
         monkeypatch.setattr(DiskSpace, "has_room", has_room_if_well)
     else:
-        monkeypatch.setattr(DiskSpace, "_look", look_at_little)
+        monkeypatch.setattr(DiskSpace, "_measure_free", look_at_little)
         monkeypatch.setattr(DiskSpace, "check", check_and_note)
     return failing
 
@@ -280,14 +285,14 @@ def test_a_node_with_a_bad_disk_serves_reads_while_its_users_are_current(
     run(urls[0], "user", "set", "root", "admin")
     run(urls[0], "token", "create", "root", "--file", root)
     run(urls[0], "access", "on", "--token-file", root)
-    lagging, check = [], cut_links.CutLinks._check_access
+    lagging, check = [], cut_links.PartitionWatcher._check_access
 
     async def check_and_note(links, views, *, lags):
         await check(links, views, lags=lags)
         if lags and views and links._engine.node == 3:
-            lagging.append(links._missed)
+            lagging.append(links._missed_version)
 
-    monkeypatch.setattr(cut_links.CutLinks, "_check_access", check_and_note)
+    monkeypatch.setattr(cut_links.PartitionWatcher, "_check_access", check_and_note)
     with connect(urls[2], token=root, session_timeout=GUARD_S) as client:
         client.map("m").put("before", 1, timeout=GUARD_S)
         with bad_disk():

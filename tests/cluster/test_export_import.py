@@ -285,7 +285,7 @@ def test_a_state_machine_that_needs_admin_is_left_out_unless_named(run, url, tmp
         raise PermissionDenied("it needs the right admin")
 
     output(run, "import", saved(tmp_path, sample("list", "machine")))
-    monkeypatch.setattr(Partition, "between", refuse)
+    monkeypatch.setattr(Partition, "collect_rows", refuse)
     code, text, notices = run("export")
     assert (code, content(text)) == (0, content(sample("list")))
     assert "state machines, which need the right admin: 1" in notices

@@ -113,7 +113,7 @@ async def test_no_resource_waits_for_a_controller_when_it_is_deleted() -> None:
 async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.ops.kubernetes.controller.LASTING_S", 1.0)
+    monkeypatch.setattr("quorate.ops.kubernetes.controller.REPORT_AFTER_S", 1.0)
     with fake().serving() as api, refusing() as address:
         create(api, "Cluster", "secured", tls={"secretName": "shop-tls"})
         create(api, "Primitive", "users", cluster="secured", type="map")
@@ -149,7 +149,7 @@ async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
 
 
 async def test_authors_learn_from_the_status_what_kubernetes_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.ops.kubernetes.controller.LASTING_S", 1.0)
+    monkeypatch.setattr("quorate.ops.kubernetes.controller.REPORT_AFTER_S", 1.0)
     with fake().serving() as api, refusing() as address:
         create(api, "Cluster", "odd", allowPlaintext=True, clients=[{"everybody": True}])
         create(api, "Cluster", "shop", allowPlaintext=True)
@@ -166,7 +166,7 @@ async def test_authors_learn_from_the_status_what_kubernetes_refuses(monkeypatch
 
 
 async def test_the_controller_leaves_alone_what_helm_manages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.ops.kubernetes.controller.LASTING_S", 1.0)
+    monkeypatch.setattr("quorate.ops.kubernetes.controller.REPORT_AFTER_S", 1.0)
     with fake().serving() as api, refusing() as address:
         body = {
             "apiVersion": "apps/v1",

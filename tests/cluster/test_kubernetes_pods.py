@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from quorate.ops.cli.common import administer
-from quorate.ops.kubernetes.cluster_client import reached
+from quorate.ops.kubernetes.cluster_client import connect_to_cluster
 from tests.helpers.devprocess import quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.fake_pods import Pods, path
@@ -34,7 +34,7 @@ def members(pods: Pods) -> list[tuple[str, str]]:
 
 
 async def described(pods: Pods) -> Any:
-    async with reached([f"{pods.host(0)}:7400"], None) as client:
+    async with connect_to_cluster([f"{pods.host(0)}:7400"], None) as client:
         return await administer(client, "cluster")
 
 

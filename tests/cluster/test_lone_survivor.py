@@ -11,10 +11,10 @@ import pytest
 import quorate.blocking
 from quorate.ops.cli.exits import DONE, FAILED, Failure
 from quorate.ops.commands.cluster.recover import recover
-from quorate.ops.nodes.host_processes import is_kept, is_member
+from quorate.ops.nodes.host_processes import is_member, must_keep
 from quorate.shards.node.offline import recovering
 from quorate.shards.replica.system.hosts import NAME_TAKEN
-from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, node_of
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, read_node_name
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.computers import NAMES, Computers, computers_of, even
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -40,7 +40,10 @@ def data(stopped, tmp_path):
 
 
 def groups_in(path):
-    with closing(StoreDirectory.open(path, node_of(path))) as one, closing(RocksStore.open(one)) as store:
+    with (
+        closing(StoreDirectory.open(path, read_node_name(path))) as one,
+        closing(RocksStore.open(one)) as store,
+    ):
         return {stored.identity.group for stored in store.replicas()} - {0}
 
 
@@ -189,9 +192,9 @@ def test_a_group_that_is_newer_than_the_surviving_state_is_copied(data, monkeypa
         return state._replace(placements=placements, next_group=newest)
 
     monkeypatch.setattr(recovering, "read_state", behind)
-    copy = recovering.Survivor._copy
+    copy = recovering.Survivor._copy_replica
     monkeypatch.setattr(
-        recovering.Survivor, "_copy", lambda *args: kept.append(args[1].identity.group) or copy(*args)
+        recovering.Survivor, "_copy_replica", lambda *args: kept.append(args[1].identity.group) or copy(*args)
     )
     assert recover(data, lock_wait=0, yes=True) == DONE
     assert newest in kept
@@ -210,7 +213,7 @@ def test_a_damaged_store_at_a_mount_point_stays_there(data, monkeypatch, capsys)
     monkeypatch.setattr(Path, "rename", busy)
     assert recover(data, lock_wait=0, yes=True) == DONE
     assert "+2 is a mount point" in capsys.readouterr().err
-    assert (is_kept(data / "+2"), is_member(data / "+2")) == (True, False)
+    assert (must_keep(data / "+2"), is_member(data / "+2")) == (True, False)
 
 
 def test_nothing_moves_if_no_store_is_whole(data):

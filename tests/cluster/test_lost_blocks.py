@@ -198,7 +198,7 @@ def unchecked():
 
 
 def test_bytecode_that_is_not_understood_is_refused_with_the_version(unchecked, monkeypatch):
-    monkeypatch.setattr(frames, "_CALLING", frozenset())
+    monkeypatch.setattr(frames, "_CALL_OPCODES", frozenset())
     with pytest.raises(QuorateError, match=r"on CPython 3\.\d+.* upgrade Quorate"):
         checks.check_frames()
 
@@ -207,8 +207,8 @@ def test_bytecode_that_is_not_understood_is_refused_with_the_version(unchecked, 
 async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked, monkeypatch):
     async with connected(url) as client, AsyncExitStack() as stack:
         checks._check_cancelling.cache_clear()
-        monkeypatch.setattr(cancelling._OnTrio, "cancel", lambda self, task: True)
-        monkeypatch.setattr(cancelling, "scopes_of_anyio", lambda task: iter(()))
+        monkeypatch.setattr(cancelling._TrioCanceller, "cancel", lambda self, task: True)
+        monkeypatch.setattr(cancelling, "iter_anyio_scopes", lambda task: iter(()))
         with pytest.raises(QuorateError, match=r"with (trio|anyio) \d.* cannot cancel a block"):
             await stack.enter_async_context(client.lock("lock"))
         assert await client.lock("lock").holder() is None

@@ -45,10 +45,10 @@ async def test_a_namespace_is_deleted_with_all_kinds_of_names_and_no_other_is(no
             await users.put("bob", 3)
             await stock.increment()
             await client.lock("held").acquire()
-            await create(client, "all é", 2 * namespaces.DELETED_AT_ONCE)
+            await create(client, "all é", 2 * namespaces.CONCURRENT_DELETIONS_MAX)
             for neighbour in ("all", "all é2"):
                 await create(client, neighbour, 1)
-            count = 2 * namespaces.DELETED_AT_ONCE + 3
+            count = 2 * namespaces.CONCURRENT_DELETIONS_MAX + 3
             assert await counts(client, "all") == [("all", 1), ("all é", count), ("all é2", 1)]
             assert await client.delete_namespace("all e\u0301") == count
             assert await counts(client, "all") == [("all", 1), ("all é2", 1)]
@@ -92,11 +92,11 @@ async def test_namespaces_beyond_a_page_are_listed_once() -> None:
 async def test_a_cancelled_deletion_is_finished_by_the_next_one(node: Node) -> None:
     with trio.fail_after(GUARD_S):
         async with quorate.connect(node.url) as client:
-            await create(client, "halved", 2 * namespaces.DELETED_AT_ONCE)
+            await create(client, "halved", 2 * namespaces.CONCURRENT_DELETIONS_MAX)
             with trio.CancelScope() as scope:
                 await Namespaces(client.driver).delete("halved", lambda _: scope.cancel())
             assert scope.cancelled_caught
-            assert await client.delete_namespace("halved") >= namespaces.DELETED_AT_ONCE // 2
+            assert await client.delete_namespace("halved") >= namespaces.CONCURRENT_DELETIONS_MAX // 2
             assert await counts(client, "halved") == []
 
 

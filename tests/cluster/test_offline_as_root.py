@@ -70,7 +70,7 @@ def test_root_gives_away_only_the_nodes_files_and_follows_no_link(tmp_path: Path
 
 
 def save_file(data: Path) -> None:
-    with saving._destination(data / "backup") as (path, _), saving._new_file(path) as file:
+    with saving._open_destination(data / "backup") as (path, _), saving._new_file(path) as file:
         file.write(b"backup")
 
 
@@ -83,7 +83,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "rows/rocks/LOG": lock_directory,
     "+1/lock": lock_directory,
     "chunk.new": lambda data: write_durably(data / "chunk.new", b"chunk"),
-    "chunks/ab/cd": lambda data: saving.locked(data).__enter__(),
+    "chunks/ab/cd": lambda data: saving.lock_directory(data).__enter__(),
     f".backup{saving.PART_SUFFIX}": save_file,
 }
 """By the place of a link: what would write there."""

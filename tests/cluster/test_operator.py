@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from quorate.bench.harness.launcher import CODE, environment
+from quorate.bench.harness.launcher import CODE, child_environment
 from tests import time_limit
 from tests.compat.former import take_former_release
 from tests.helpers.chance import SEED, TIMES
@@ -61,7 +61,7 @@ def operate(words, folder, code=CODE):
         [sys.executable, "-P", "-c", RUN, *words],
         capture_output=True,
         text=True,
-        env={**environment(code), "TMPDIR": str(folder)},
+        env={**child_environment(code), "TMPDIR": str(folder)},
         check=False,
     )
 

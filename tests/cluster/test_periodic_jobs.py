@@ -52,7 +52,7 @@ def test_a_wrong_clock_neither_stops_the_job_nor_repeats_a_period(node, monkeypa
             await client.map("clocks", pinned=True).size()
             periods = client.every("clocks", 3600)
             waiting = asyncio.ensure_future(anext(periods))
-            while periods._seen is None:
+            while periods._last_period is None:
                 await asyncio.sleep(0.01)
             periods.close()
             (due,) = await asyncio.gather(waiting, return_exceptions=True)

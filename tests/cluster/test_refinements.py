@@ -46,9 +46,9 @@ CLIENT_TESTS = (
 READERS = {
     "bytecode": [frames.is_entering, frames.is_leaving, frames.is_at_yield],
     "stacks": [frames.callbacks_of],
-    "collector": [frames.awaited_by, swallowing.handled_by, swallowing.groups_around],
-    "scopes": [cancelling._statuses, cancelling.scopes_of_anyio],
-    "wait_for": [frames.in_wait_for],
+    "collector": [frames.iter_await_chain, swallowing.list_handled_errors, swallowing.list_enclosing_groups],
+    "scopes": [cancelling._iter_cancel_statuses, cancelling.iter_anyio_scopes],
+    "wait_for": [frames.find_wait_for_caller],
 }
 """The functions that read each kind of internals."""
 READERS["all"] = [swallowing.after_step, *(reader for kind in READERS.values() for reader in kind)]
@@ -60,7 +60,7 @@ def url(node):
 
 
 def forget_checks():
-    for cached in checks.works, checks.check_frames, checks.check_generators, checks._check_cancelling:
+    for cached in checks.passes_check, checks.check_frames, checks.check_generators, checks._check_cancelling:
         cached.cache_clear()
     checks._failures.clear()
 

@@ -9,7 +9,7 @@ import trio
 
 import quorate
 from quorate import ConditionFailed, EtcdPut, Put, TooLarge, step
-from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.transactions.transaction import TransactCall
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
@@ -212,7 +212,7 @@ async def test_a_read_without_history_has_all_pages_in_the_transaction(scene, ki
     async with trio.open_nursery() as nursery:
         if kind == "etcd":
             read, write = handle.leases, partial(handle.grant, 600)
-            await together([write] * 1001)
+            await run_concurrently([write] * 1001)
         else:
             for _ in range(7):
                 nursery.start_soon(handle.stand, LARGE[:60_000])

@@ -56,15 +56,15 @@ async def test_answers_have_the_declared_keys_and_no_others(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("columns", "kind"),
     [
-        (status._CLUSTER, declared.NodeStatus),
-        (status._CLUSTER_ON_DATABASE, declared.NodeStatus),
-        (status._NODES, declared.Node),
-        (status._RELEASES, declared.Node),
-        (status._GROUPS, declared.Replica),
-        (status._BACKUP, declared.Backup),
-        (status._USAGE, declared.ResourceUse),
-        (status._COUNTS, declared.CallTotals),
-        (status._ALARMS, declared.Alarm),
+        (status._CLUSTER_COLUMNS, declared.NodeStatus),
+        (status._DATABASE_CLUSTER_COLUMNS, declared.NodeStatus),
+        (status._NODE_COLUMNS, declared.Node),
+        (status._RELEASE_COLUMNS, declared.Node),
+        (status._GROUP_COLUMNS, declared.Replica),
+        (status._BACKUP_COLUMNS, declared.Backup),
+        (status._USAGE_COLUMNS, declared.ResourceUse),
+        (status._COUNT_COLUMNS, declared.CallTotals),
+        (status._ALARM_COLUMNS, declared.Alarm),
     ],
 )
 def test_the_columns_of_status_name_declared_keys(columns: Any, kind: Any) -> None:

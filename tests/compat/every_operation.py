@@ -83,7 +83,7 @@ class EveryOperation:
         arguments: Arguments,
     ) -> bool:
         """Returns False if the cluster's level is too low."""
-        key = args[operation.key_at] if ref.partitions and 0 <= operation.key_at < len(args) else None
+        key = args[operation.key_index] if ref.partitions and 0 <= operation.key_index < len(args) else None
         if operation.key_step and ref.partitions:
             return True  # The keys belong to several partitions.
         name = f"{NAMES[ref.type]} {operation.name}"

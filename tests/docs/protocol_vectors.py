@@ -12,7 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, Found, create_arguments, encode_found
+from quorate.primitives.host.partitions.catalog import (
+    CatalogEntry,
+    CatalogOp,
+    create_arguments,
+    encode_catalog_entry,
+)
 from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import (
@@ -161,7 +166,7 @@ RECORDS: Final[dict[str, tuple[Any, bytes]]] = {
 }
 """Every kind of record that clients send."""
 
-FOUND: Final = encode_found(Found(USERS.revision, MapMachine.TYPE, 0, b""))
+FOUND: Final = encode_catalog_entry(CatalogEntry(USERS.revision, MapMachine.TYPE, 0, b""))
 ENTRY: Final = bytes.fromhex("0000000000000013 0000000000000013 0000000000000000") + PUT.body
 ANSWERS: Final = {
     "ok": encode_answer(Code.OK, 19),

@@ -9,8 +9,8 @@ import pytest
 from quorate.ops.cli.app import build, move_global_options
 from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.program import App
-from quorate.primitives.wire.together import full_name, quote_for_shell
-from quorate.shards.engine.health.nodes import _about_failed_calls
+from quorate.primitives.wire.together import make_full_name, quote_for_shell
+from quorate.shards.engine.health.nodes import _find_failed_calls
 from tests.helpers.devprocess import ROOT
 
 FOLDERS = ("ops", "primitives", "router", "shards")
@@ -80,14 +80,14 @@ def test_wrong_advice_is_noticed(line):
 @pytest.mark.parametrize("key", [None, "shop 17"])
 @pytest.mark.parametrize("name", ["porch", "a/b", "it's $HOME", "--all"])
 def test_advice_names_a_primitive_in_its_namespace(namespace, key, name):
-    whole = full_name(key, name)
+    whole = make_full_name(key, name)
     failed = {
         "machine": f"{namespace}/{whole}".removeprefix("/"),
         "namespace": namespace,
         "kept": 1,
         "lost": 0,
     }
-    (reason,) = _about_failed_calls([{"failed_calls": [failed]}])
+    (reason,) = _find_failed_calls([{"failed_calls": [failed]}])
     for line in (*ADVICE.findall(reason.more), f"primitive delete {quote_for_shell(namespace, whole)}"):
         command, _, rest = build().find(move_global_options(shlex.split(line)))
         (typed,), named = command.bind(rest)

@@ -8,7 +8,7 @@ from inspect import signature
 import pytest
 
 from quorate.ops.cli.app import run
-from quorate.primitives.registry import handle
+from quorate.primitives.registry import load_handle_class
 from quorate.router.client.client import Client
 from tests.helpers.devprocess import ROOT
 
@@ -22,7 +22,7 @@ def test_every_call_exists_with_its_options() -> None:
         made = signature(getattr(Client, opener))
         assert set(re.findall(r"(\w+)=", options)) <= set(made.parameters), (opener, options)
         if method:
-            called = signature(getattr(handle(opener), method))
+            called = signature(getattr(load_handle_class(opener), method))
             parts = [part.strip() for part in arguments.split(",") if part.strip()]
             named = {part.partition("=")[0]: None for part in parts if "=" in part}
             called.bind(None, *(part for part in parts if "=" not in part), **named)

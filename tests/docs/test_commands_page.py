@@ -11,7 +11,7 @@ import pytest
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import App, Command
 from quorate.ops.commands.cluster.status import FullStatus
-from quorate.ops.generators.help_markdown import inline, paragraphs, wrapped
+from quorate.ops.generators.help_markdown import help_to_paragraphs, mark_literals, wrap_markdown
 from tests.helpers.devprocess import ROOT
 
 REFERENCE = ROOT / "docs" / "reference"
@@ -58,13 +58,16 @@ def test_the_page_of_status_fields_has_every_top_level_key() -> None:
     ],
 )
 def test_what_users_type_becomes_code(text: str, marked: str) -> None:
-    assert inline(text) == marked
+    assert mark_literals(text) == marked
 
 
 def test_an_example_becomes_a_block() -> None:
-    assert paragraphs("Run\nit.\n\nExample: quorate x -- y") == ["Run it.", "```sh\nquorate x -- y\n```"]
+    assert help_to_paragraphs("Run\nit.\n\nExample: quorate x -- y") == [
+        "Run it.",
+        "```sh\nquorate x -- y\n```",
+    ]
 
 
 def test_no_wrapped_line_begins_a_list() -> None:
     for length in range(110, 122):
-        assert "\n1. " not in wrapped(f"{'x' * length} code 1. Then")
+        assert "\n1. " not in wrap_markdown(f"{'x' * length} code 1. Then")

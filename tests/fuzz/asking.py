@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import (
@@ -98,7 +98,7 @@ class Asking(Stage):
         """Creates a pinned primitive."""
         [created] = self.ask([self.names(CatalogOp.CREATE, f"of {type_}", 0, type_)])
         assert created.code == Code.OK, created
-        return PrimitiveId(self.name(f"of {type_}")[1], decode_found(created.result).revision)
+        return PrimitiveId(self.name(f"of {type_}")[1], decode_catalog_entry(created.result).revision)
 
     def next(
         self,

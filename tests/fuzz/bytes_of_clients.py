@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId, Revision
 from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
-from quorate.primitives.wire.position import WHOLE
+from quorate.primitives.wire.position import ALL_EVENTS
 from quorate.primitives.wire.records import Answer, encode_answer, encode_batch_answer, encode_batch_ok
 from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.router.wire.connection import (
@@ -147,7 +147,7 @@ def connection(data: bytes) -> None:
     role = Role.CLIENT if data[0] & 1 else Role.NODE
     end = Connection(role)
     if role is Role.CLIENT:
-        end.sending(_HELLO)
+        end.prepare_send(_HELLO)
     try:
         for piece in (data[1 : 1 + data[0]], data[1 + data[0] :]):
             for kind, payload in end.receive(piece):
@@ -163,7 +163,7 @@ def _greeting(end: Connection, kind: int, payload: bytes) -> None:
     if kind == FrameKind.HELLO:
         hello = _bodies(payload, decode_hello)
         if end.state is State.GREETED and hello is not None:
-            end.sending(_WELCOME)
+            end.prepare_send(_WELCOME)
             if hello.capabilities.lowest > 0:
                 again = decode_hello(encode_hello(hello.name, hello.capabilities)[HEADER_BYTES:])
                 same(
@@ -183,7 +183,7 @@ def _greeting(end: Connection, kind: int, payload: bytes) -> None:
 _EVENTS: Final = encode_part(
     7, encode_event(9, 0, 1, b"key", b"value", b"former") + encode_event(9, 1, 2, b"k", b"", None)
 )
-_WATCH: Final = WatchRequest(7, 1, 5, 1, 5, 9, 0, 20, -1, 3, b"ke", 4096, WHOLE)
+_WATCH: Final = WatchRequest(7, 1, 5, 1, 5, 9, 0, 20, -1, 3, b"ke", 4096, ALL_EVENTS)
 _CONTROLS: Final = (
     (decode_watch, encode_watch),
     (decode_watermarks, encode_watermarks),

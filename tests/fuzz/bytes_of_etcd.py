@@ -6,9 +6,9 @@ from contextlib import suppress
 from functools import partial
 
 from quorate.shards.frontends.etcd.wire.messages import Malformed, decode
-from quorate.shards.frontends.etcd.wire.weights import Weight
+from quorate.shards.frontends.etcd.wire.weights import RequestCost
 from quorate.shards.frontends.grpc.calls import Failure
-from quorate.shards.frontends.grpc.plain_http import TYPE, PlainHttp
+from quorate.shards.frontends.grpc.plain_http import JSON_CONTENT_TYPE, PlainHttp
 from tests.fuzz.target import read, same, target
 from tests.helpers.etcd_json import read_messages
 
@@ -20,7 +20,7 @@ _JSON = b"""{"compare":[{"key":"YQ==","target":"CREATE","create_revision":"0"}],
 def etcd_messages(data: bytes) -> None:
     """Bytes are a message, which stays the same when it is encoded anew, or the documented error."""
     with suppress(Failure, Malformed):
-        Weight(b"/etcdserverpb.KV/Txn", data)
+        RequestCost(b"/etcdserverpb.KV/Txn", data)
     message = read(lambda given: decode("TxnRequest", given), data, Malformed)
     if message is not None:
         same(decode("TxnRequest", message.SerializeToString()), message, "encoded anew")
@@ -48,6 +48,6 @@ def etcd_json(data: bytes) -> None:
                 read(partial(read_messages, "TxnRequest"), body, Failure)
             if is_end:
                 body = b""
-                http.begin_reply(call, 200, TYPE, 0)
+                http.begin_reply(call, 200, JSON_CONTENT_TYPE, 0)
                 http.end(call)
         http.take()

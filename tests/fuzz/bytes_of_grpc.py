@@ -20,7 +20,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     WINDOW_UPDATE,
     Broken,
     Http2Connection,
-    frame,
+    encode_frame,
 )
 from quorate.shards.frontends.grpc.wire.headers import ENTRY_BYTES, LIST_BYTES_MAX, BadHeaders, Decoder
 from tests.fuzz.target import Misread, read, same, target
@@ -60,21 +60,21 @@ def grpc_headers(data: bytes) -> None:
     "grpc",
     "a connection of a client of gRPC, behind its greeting",
     (
-        frame(HEADERS, END_HEADERS, 1, _FIRST)
-        + frame(DATA, END_STREAM, 1, _MESSAGE)
-        + frame(HEADERS, END_HEADERS, 3, _LATER)
-        + frame(DATA, 0, 3, _MESSAGE * 2 + _MESSAGE[:7])
-        + frame(DATA, END_STREAM, 3, _MESSAGE[7:]),
-        frame(SETTINGS, 0, 0, b"\0\4\0\0\0\7")
-        + frame(HEADERS, END_HEADERS | END_STREAM, 1, _FIRST)
-        + frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\7")
-        + frame(RST_STREAM, 0, 1, bytes(4)),
-        frame(SETTINGS, ACK, 0, b"")
-        + frame(PING, 0, 0, bytes(8))
-        + frame(HEADERS, 0, 1, _FIRST[:9])
-        + frame(9, END_HEADERS, 1, _FIRST[9:]),
-        frame(HEADERS, END_HEADERS, 1, hpack.Encoder().encode([*_FIELDS, (b"grpc-encoding", b"gzip")]))
-        + frame(DATA, END_STREAM, 1, b"\1" + len(_ZIPPED).to_bytes(4, "big") + _ZIPPED + _MESSAGE),
+        encode_frame(HEADERS, END_HEADERS, 1, _FIRST)
+        + encode_frame(DATA, END_STREAM, 1, _MESSAGE)
+        + encode_frame(HEADERS, END_HEADERS, 3, _LATER)
+        + encode_frame(DATA, 0, 3, _MESSAGE * 2 + _MESSAGE[:7])
+        + encode_frame(DATA, END_STREAM, 3, _MESSAGE[7:]),
+        encode_frame(SETTINGS, 0, 0, b"\0\4\0\0\0\7")
+        + encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, _FIRST)
+        + encode_frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\7")
+        + encode_frame(RST_STREAM, 0, 1, bytes(4)),
+        encode_frame(SETTINGS, ACK, 0, b"")
+        + encode_frame(PING, 0, 0, bytes(8))
+        + encode_frame(HEADERS, 0, 1, _FIRST[:9])
+        + encode_frame(9, END_HEADERS, 1, _FIRST[9:]),
+        encode_frame(HEADERS, END_HEADERS, 1, hpack.Encoder().encode([*_FIELDS, (b"grpc-encoding", b"gzip")]))
+        + encode_frame(DATA, END_STREAM, 1, b"\1" + len(_ZIPPED).to_bytes(4, "big") + _ZIPPED + _MESSAGE),
     ),
 )
 def grpc(data: bytes) -> None:
@@ -90,7 +90,7 @@ def _received(data: bytes, piece: int) -> tuple[list[tuple[int, bytes | None, bo
     connection = Http2Connection()
     found = []
     try:
-        connection.receive(PREFACE + frame(SETTINGS, 0, 0, b""), 1.0)
+        connection.receive(PREFACE + encode_frame(SETTINGS, 0, 0, b""), 1.0)
         for at in range(0, len(data), piece):
             found += connection.receive(data[at : at + piece], 1.0)
     except Broken as error:
@@ -99,7 +99,7 @@ def _received(data: bytes, piece: int) -> tuple[list[tuple[int, bytes | None, bo
         connection.answer(call, message or b"")
     while connection.take():
         pass
-    waiting = sum(call.unsent_bytes for call in connection.under_way())
+    waiting = sum(call.unsent_bytes for call in connection.active_calls())
     if connection.queued_bytes != waiting:
         raise Misread(f"{connection.queued_bytes} bytes are queued, of which {waiting} wait for the client")
     return [(call.stream, message, is_end) for call, message, is_end in found], ""

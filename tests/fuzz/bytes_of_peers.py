@@ -27,22 +27,22 @@ from quorate.shards.replica.messages.wire import (
     PeerFrameKind,
     SectionKind,
     decode_answer_section,
-    decode_beats,
     decode_forward_section,
+    decode_heartbeats,
     decode_raft,
     decode_read_ask,
     decode_read_reply,
     encode_answer_section,
-    encode_beat,
     encode_forward_section,
+    encode_heartbeat,
     encode_raft,
     encode_read_ask,
     encode_read_reply,
-    section,
-    sections,
+    encode_section,
+    split_sections,
 )
 from quorate.shards.replica.system.levels import OWN_LEVELS
-from quorate.shards.runtime.peers.bootstrap import Statement, decode_statement, encode_statement
+from quorate.shards.runtime.peers.bootstrap import BootstrapStatement, decode_statement, encode_statement
 from quorate.shards.runtime.peers.handshake import (
     PEER_VERSION,
     Hello,
@@ -51,15 +51,15 @@ from quorate.shards.runtime.peers.handshake import (
     decode_refused,
     encode_hello,
     encode_refused,
-    objection,
+    find_hello_refusal,
 )
 from quorate.shards.runtime.peers.membership import (
     Admission,
     JoinRequest,
     decode_admission,
-    decode_request,
+    decode_join_request,
     encode_admission,
-    encode_request,
+    encode_join_request,
 )
 from tests.fuzz.target import read, same, target
 
@@ -88,23 +88,23 @@ _PART: Final = Message(
     "sections of a frame between nodes: consensus, operations passed on, read indexes",
     (
         encode_raft(GroupId(1), _APPEND),
-        section(SectionKind.HEARTBEATS, encode_beat(GroupId(1), _BEAT) * 2),
+        encode_section(SectionKind.HEARTBEATS, encode_heartbeat(GroupId(1), _BEAT) * 2),
         encode_forward_section(3, 4, GroupId(1), b"record") + encode_answer_section(-3, 4, b"answer"),
         encode_read_ask(GroupId(1), 5) + encode_read_reply(GroupId(1), 5, Index(9)),
     ),
 )
 def peer_sections(data: bytes) -> None:
     """Each section gives a ProtocolError, or encodes to the same bytes."""
-    found = read(lambda body: list(sections(body)), data, ProtocolError)
+    found = read(lambda body: list(split_sections(body)), data, ProtocolError)
     if found is not None:
-        same(data, b"".join(section(kind, part) for kind, part in found), "sections")
+        same(data, b"".join(encode_section(kind, part) for kind, part in found), "sections")
     for part in (data, *(part for _, part in found or ())):
         raft = read(decode_raft, part, ProtocolError)
         if raft is not None:
             same(part, encode_raft(*raft)[_AT:], "a consensus message")
-        beats = read(lambda body: list(decode_beats(body)), part, ProtocolError)
+        beats = read(lambda body: list(decode_heartbeats(body)), part, ProtocolError)
         if beats is not None:
-            same(part, b"".join(encode_beat(*beat) for beat in beats), "heartbeats")
+            same(part, b"".join(encode_heartbeat(*beat) for beat in beats), "heartbeats")
         _simple(part)
 
 
@@ -159,7 +159,7 @@ def snapshot_parts(data: bytes) -> None:
 
 
 _HELLO: Final = Hello(PEER_VERSION, 0, "n1", "n2", b"s" * 16, b"b" * 16, b"")
-_STATEMENT: Final = Statement(
+_STATEMENT: Final = BootstrapStatement(
     "n1",
     b"s" * 16,
     "h:1",
@@ -182,7 +182,7 @@ _STATEMENT: Final = Statement(
         encode_refused(Refusal("part", "no\n"))[8:],
         encode_statement(_STATEMENT)[8:],
         encode_hello(PeerFrameKind.HELLO, _HELLO._replace(levels=OWN_LEVELS, node=3))[8:],
-        encode_request(JoinRequest("h:1", "h:2", True, (("zone", "a"),))),
+        encode_join_request(JoinRequest("h:1", "h:2", True, (("zone", "a"),))),
         encode_admission(Admission(b"c" * 16, NodeId(4), ReplicaId(9), ((ReplicaId(1), NodeId(1)),), ())),
     ),
 )
@@ -192,16 +192,16 @@ def handshake(data: bytes) -> None:
     if hello is not None:
         same(hello, decode_hello(encode_hello(PeerFrameKind.HELLO, hello)[8:]), "a greeting")
         for dialled in (True, False):
-            objection(_HELLO, hello, dialled=dialled)
+            find_hello_refusal(_HELLO, hello, dialled=dialled)
     refusal = read(decode_refused, data, ProtocolError)
     if refusal is not None:
         same(refusal, decode_refused(encode_refused(refusal)[8:]), "a refusal")
     statement = read(decode_statement, data, ProtocolError)
     if statement is not None:
         same(statement, decode_statement(encode_statement(statement)[8:]), "a statement")
-    request = read(decode_request, data, ProtocolError)
+    request = read(decode_join_request, data, ProtocolError)
     if request is not None:
-        same(request, decode_request(encode_request(request)), "a request to join")
+        same(request, decode_join_request(encode_join_request(request)), "a request to join")
     admission = read(decode_admission, data, ProtocolError)
     if admission is not None:
         same(admission, decode_admission(encode_admission(admission)), "an admission")

@@ -6,9 +6,15 @@ from typing import Final
 
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import encode_frame
-from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, encode_read_ask, frame, section
+from quorate.shards.replica.messages.wire import (
+    PeerFrameKind,
+    SectionKind,
+    encode_peer_frame,
+    encode_read_ask,
+    encode_section,
+)
 from quorate.shards.replica.system.levels import OWN_LEVELS
-from quorate.shards.runtime.peers.bootstrap import Statement, encode_statement
+from quorate.shards.runtime.peers.bootstrap import BootstrapStatement, encode_statement
 from quorate.shards.runtime.peers.handshake import (
     PEER_VERSION,
     Hello,
@@ -18,7 +24,7 @@ from quorate.shards.runtime.peers.handshake import (
     encode_refused,
 )
 from quorate.shards.runtime.peers.handshake import encode_hello as encode_peer_hello
-from quorate.shards.runtime.peers.membership import JoinRequest, encode_request
+from quorate.shards.runtime.peers.membership import JoinRequest, encode_join_request
 from tests.fuzz.targets import TARGETS
 from tests.fuzz.whole_nodes import pieces
 
@@ -48,16 +54,18 @@ def of_nodes() -> list[list[bytes]]:
     ):
         hello = Hello(PEER_VERSION, purpose, name, NODE, b"s" * 16, b"b" * 16, b"", OWN_LEVELS, node)
         place, cluster = "127.0.0.1:1", (("a", "127.0.0.1:1"), (NODE, "127.0.0.1:2"))
-        statement = Statement(name, b"s" * 16, place, place, cluster, 1, 1, (), False, (), 5)
+        statement = BootstrapStatement(name, b"s" * 16, place, place, cluster, 1, 1, (), False, (), 5)
         joining = JoinRequest(place, place, True, (("zone", "x"),))
         found.append(
             [
                 encode_peer_hello(PeerFrameKind.HELLO, hello),
-                frame(PeerFrameKind.JOIN, encode_request(joining))
+                encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(joining))
                 if purpose == Purpose.JOIN
                 else encode_statement(statement),
-                frame(PeerFrameKind.PING, b""),
-                frame(PeerFrameKind.SECTIONS, section(SectionKind.READ_ASK, encode_read_ask(1, 5)[5:])),  # type: ignore[arg-type]  # an int stands for a GroupId
+                encode_peer_frame(PeerFrameKind.PING, b""),
+                encode_peer_frame(
+                    PeerFrameKind.SECTIONS, encode_section(SectionKind.READ_ASK, encode_read_ask(1, 5)[5:])
+                ),  # type: ignore[arg-type]  # an int stands for a GroupId
             ]
         )
     codes = (RefusalCode.STOP, RefusalCode.DISCONNECT, RefusalCode.REMOVED, RefusalCode.UPGRADE)

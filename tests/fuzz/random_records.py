@@ -10,9 +10,9 @@ from collections import defaultdict
 from random import Random
 from typing import Final
 
-from quorate.bench.load.micro.names import name_in
+from quorate.bench.load.micro.names import find_name_in_slot
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.ids import (
@@ -25,7 +25,7 @@ from quorate.primitives.wire.ids import (
     Revision,
     SlotId,
 )
-from quorate.primitives.wire.position import WHOLE
+from quorate.primitives.wire.position import ALL_EVENTS
 from quorate.primitives.wire.records import (
     Answer,
     Command,
@@ -126,7 +126,7 @@ class Sender:
     def _create(self, group: _Group, type_: int) -> tuple[SlotId, PrimitiveId, int]:
         slot, session = self._random.choice(group.slots), group.sessions[0]
         session.last[slot] = sequence = session.last[slot] + 1
-        name = name_in(self._salt, slot, f"of {type_} ")
+        name = find_name_in_slot(self._salt, slot, f"of {type_} ")
         args, body = create_arguments("", name, type_, 0, config_of(type_))
         answer = self._ask(
             group,
@@ -148,7 +148,7 @@ class Sender:
                 )
             ),
         )
-        return slot, PrimitiveId(slot, decode_found(answer.result).revision), type_
+        return slot, PrimitiveId(slot, decode_catalog_entry(answer.result).revision), type_
 
     def _ask(self, group: _Group, record: bytes) -> Answer:
         """Sends a valid record, and waits for its answer."""
@@ -211,7 +211,7 @@ class Sender:
             random.randrange(4),
             random.choice((b"", b"\1", encode_key("k"))),
             random.choice((0, 1, 100_000)),
-            random.choice((WHOLE, 0, 1)),
+            random.choice((ALL_EVENTS, 0, 1)),
         )
         self._stage.frame(FrameKind.WATCH, encode_watch(wanted)[HEADER_BYTES:])
         ended = encode_control(FrameKind.UNWATCH, [random.randrange(self._watches + 1)])

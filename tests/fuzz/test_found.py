@@ -208,6 +208,6 @@ def test_the_targets_notice_a_request_that_fails(monkeypatch: pytest.MonkeyPatch
     def stop(*_: object) -> None:
         raise IndexError
 
-    monkeypatch.setattr(Administration, "_count", stop)
+    monkeypatch.setattr(Administration, "_count_and_check_limit", stop)
     with pytest.raises(InvariantViolation, match="IndexError"):
         node_frames(piece(FrameKind.ADMIN, encode_control(FrameKind.ADMIN, [1, "replicas"])[HEADER_BYTES:]))

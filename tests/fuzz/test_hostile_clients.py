@@ -11,7 +11,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import Query, Read, Register, encode_query, encode_register
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.engine.jobs.deletions import DELETIONS_MAX
-from quorate.shards.replica.group.reads import ANSWER_BYTES_A_ROUND
+from quorate.shards.replica.group.reads import ANSWER_BYTES_PER_ROUND
 from tests.fuzz.asking import GROUP, ID, Asking
 
 
@@ -27,7 +27,7 @@ def test_large_answers_of_many_reads_are_made_a_part_at_a_time() -> None:
         stage.largest = 0
         answers = stage.ask([encode_query(query)] * 50)
         assert all(answer.code == Code.OK and len(answer.result) >= len(value) for answer in answers)
-        assert stage.largest < ANSWER_BYTES_A_ROUND + 2 * len(value)
+        assert stage.largest < ANSWER_BYTES_PER_ROUND + 2 * len(value)
 
 
 def test_many_deletions_are_carried_out_some_at_a_time() -> None:

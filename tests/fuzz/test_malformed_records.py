@@ -11,8 +11,8 @@ import trio
 
 import quorate
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.handles.handle import together
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.handles.handle import run_concurrently
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.types.queue.machine import QueueMachine
 from quorate.primitives.wire.codec import decode_key, encode_key, encode_value, pack
@@ -22,9 +22,9 @@ from quorate.primitives.wire.records import (
     CommandBatch,
     Query,
     Type,
-    command_head,
     encode_batch,
     encode_command,
+    encode_command_head,
     encode_query,
     join_command,
 )
@@ -120,7 +120,7 @@ def test_an_entry_is_put_only_into_the_partition_that_its_key_hashes_to() -> Non
     shard_map = stage.node.engine.shard_map
     assert shard_map is not None
     [created] = stage.ask([stage.names(CatalogOp.CREATE, "spread", 8)])
-    spread = PrimitiveId(stage.name("spread")[1], decode_found(created.result).revision)
+    spread = PrimitiveId(stage.name("spread")[1], decode_catalog_entry(created.result).revision)
     slots = [slot_of_partition(shard_map.salt, spread, at) for at in range(8)]
     own = next(at for at in range(8) if shard_map.group(slots[at]) == GROUP)
     keys: dict[bool, bytes] = {}
@@ -145,7 +145,7 @@ def test_arguments_have_one_encoding() -> None:
     stage, primitive = _stage()
     key = encode_key("other")
     command = stage.next(primitive, TYPE, Op.PUT, [key], VALUE)
-    head = command_head(*command[:4])
+    head = encode_command_head(*command[:4])
     longer = b"\x81\x58" + bytes((len(key),)) + key
     _refuses(stage, join_command(head, *command[4:-2], longer, VALUE), "deterministic")
     [put] = stage.ask([join_command(head, *command[4:-2], pack([key]), VALUE)])
@@ -183,9 +183,9 @@ def test_a_command_that_an_older_release_logged_keeps_its_answer() -> None:
     assert (again.code, again.revision > 0) == (Code.OK, True)
     unknown = encode_command(stage.next(primitive, TYPE, Op.PUT, [b"malformed"], VALUE))
     _refuses(stage, unknown)
-    inherited, driver.leadership.inherited = driver.leadership.inherited, Index(1 << 40)
+    inherited, driver.leadership.last_inherited = driver.leadership.last_inherited, Index(1 << 40)
     [lost] = stage.ask([unknown])
-    driver.leadership.inherited = inherited
+    driver.leadership.last_inherited = inherited
     assert lost.code == Code.LOST, "it may be among what is not applied yet"
     [removed] = stage.ask([stage.command(primitive, TYPE, Op.REMOVE, [b"malformed"])])
     assert removed.code == Code.OK
@@ -218,6 +218,6 @@ async def test_a_wrong_command_among_many_is_refused_to_its_caller_alone(tmp_pat
             refused.append(number)
 
         with trio.fail_after(GUARD_S):
-            await together([partial(put, number) for number in range(50)])
+            await run_concurrently([partial(put, number) for number in range(50)])
             assert len(refused) == 5
             assert await entries.size() == 46

@@ -15,8 +15,8 @@ from quorate.primitives.wire.operations import Operation
 from quorate.primitives.wire.records import (
     Query,
     Type,
-    command_head,
     encode_command,
+    encode_command_head,
     encode_query,
     join_command,
     join_query,
@@ -77,7 +77,7 @@ def test_a_command_with_anything_wrong_is_refused_and_changes_nothing(
     slot = _slot(stage, type_, primitive, args)
     good = stage.next(primitive, type_, op, args, body, slot=slot)
     cases = {what: encode_command(good._replace(args=a, body=b)) for what, a, b in wrong(operation)}
-    head = command_head(good.session_id, good.number, slot, good.epoch)
+    head = encode_command_head(good.session_id, good.number, slot, good.epoch)
     for what, packed in other_encodings(args):
         cases[what] = join_command(head, *good[4:-2], packed, body)
     _refuses(stage, cases)

@@ -31,7 +31,7 @@ from quorate.shards.replica.messages.wire import (
     encode_forward_section,
     encode_read_ask,
     encode_read_reply,
-    section,
+    encode_section,
 )
 from tests.fuzz.target import Misread, target
 from tests.helpers.local_group import Group, Session, create
@@ -101,7 +101,7 @@ class Stage:
         self.received.clear()
         self._end = Connection(Role.NODE)
         for _ in self._end.receive(encode_hello("someone")):
-            self._end.sending(encode_welcome(Welcome(VERSION, bytes(16), 1, bytes(16), 1)))
+            self._end.prepare_send(encode_welcome(Welcome(VERSION, bytes(16), 1, bytes(16), 1)))
 
     def frame(self, kind: int, payload: bytes) -> None:
         """Sends a frame of the client."""
@@ -110,7 +110,7 @@ class Stage:
 
     def section(self, kind: int, payload: bytes) -> None:
         """Sends a section of a peer."""
-        self.node.engine.peer_sections(_PEER, section(kind, payload))
+        self.node.engine.peer_sections(_PEER, encode_section(kind, payload))
         self.node.wake(0)
 
     def run(self, length_ms: int) -> None:
@@ -120,7 +120,7 @@ class Stage:
     def to_client(self, connection: int, frames: Sequence[bytes]) -> None:
         """Acts like the server: checks that a node may send each frame, and drops those after a refusal."""
         if connection == self.connection:
-            self.received += [self._end.sending(frame) for frame in frames if self._end.is_open]
+            self.received += [self._end.prepare_send(frame) for frame in frames if self._end.is_open]
 
     def close_client(self, connection: int) -> None:
         """Closes the client's connection."""
@@ -129,7 +129,7 @@ class Stage:
     def nonce(self) -> bytes:
         """The nonce of the node's current marker."""
         engine = self.node.engine
-        return struct.pack(">I16sQ", self.node.node, engine.boot_id, engine._jobs.state_hashes._next)
+        return struct.pack(">I16sQ", self.node.node, engine.boot_id, engine._jobs.state_hashes._last_number)
 
 
 @cache

@@ -12,7 +12,7 @@ from quorate.ops.backups import restoring, saving
 from quorate.ops.cli.common import administer
 from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.router.slots import slot_of_name
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.replicas import configs, members
 from tests.helpers.waiting import guard_each_wait
 
@@ -70,7 +70,7 @@ class Bank:
 
     async def restored(self):
         new = configs(self.backup.with_name("new"), "n1")
-        restoring.restore(self.backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
+        restoring.restore(self.backup, Path(new["n1"].data), "n1", RestoreOptions(), lock_wait_s=0)
         async with members(new) as replicas, replicas["n1"].client() as client:
             with guard_each_wait():
                 return [await client.counter(name).get() for name in self.slots]

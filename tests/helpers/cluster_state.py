@@ -50,8 +50,8 @@ class Cluster:
         """The state, of which only the changes are read. It must equal the state that is read as a whole."""
         assert isinstance(self.machine, SystemMachine)
         self.applier.query(state_query())
-        state, changed = self.machine.state, self.machine.changed
-        self.machine._reader._touched = None
+        state, changed = self.machine.state, self.machine.changed_groups
+        self.machine._reader._dirty_groups = None
         self.applier.query(state_query())
         assert state is not None and state == self.machine.state
         if self.known is not None and changed is not None:

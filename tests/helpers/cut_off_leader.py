@@ -34,7 +34,7 @@ class Stage:
         self.cluster: Final = Cluster(
             self._heap, self._trace, self._seed, nodes=3, groups=1, replicas=3, **options
         )
-        self.cluster.started = self._started
+        self.cluster.on_started = self._started
         for node in self.cluster.nodes:
             self.cluster.restart(node)
         self.until(self.cluster.has_formed)
@@ -114,5 +114,5 @@ class Stage:
             cluster=self.cluster,
             listeners=self._reached[number],
             timeout_ms=TIMEOUT_MS,
-            addresses=[node.client_address for node in self.cluster.founding.nodes],
+            addresses=[node.client_address for node in self.cluster.initial_cluster.nodes],
         )

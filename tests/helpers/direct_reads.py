@@ -6,7 +6,7 @@ from quorate.router.blocking import direct
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import wait_until
 
-MANY = 3 * direct.READS_BEFORE
+MANY = 3 * direct.WARMUP_READS
 
 
 def port(client):
@@ -18,8 +18,8 @@ def directly(client, read):
 
     def attempt():
         for _ in range(MANY):
-            before, result = port(client).answered, read()
-            if port(client).answered > before:
+            before, result = port(client).answered_count, read()
+            if port(client).answered_count > before:
                 return [result]
         return None
 

@@ -75,7 +75,7 @@ def running(folder: Path, **more: Any) -> Iterator[Node]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(gateway.Gateway, "run", run_found)
-        patch.setattr(gateway, "LATE_S", 0.02)
+        patch.setattr(gateway, "SWEEP_INTERVAL_S", 0.02)
         with node.replica:
             node.replica.ready(timeout=GUARD_S)
             wait_until(node.gateway._ready.is_set)

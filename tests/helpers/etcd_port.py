@@ -85,14 +85,14 @@ class Service:
             while True:
                 exchange.send(bytes(10_000))
                 self.sent += 10_000
-                await exchange.drained()
+                await exchange.wait_drained()
 
     async def crowd(self, exchange: Exchange) -> None:
         """Has ten tasks send three messages each, which are larger than the client's window."""
 
         async def send(number: int) -> None:
             for _ in range(3):
-                await exchange.drained()
+                await exchange.wait_drained()
                 exchange.send(bytes([number]) * 70_000)
 
         async with trio.open_nursery() as nursery:

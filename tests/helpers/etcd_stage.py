@@ -24,7 +24,7 @@ from quorate.primitives.types.etcd.wire import (
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.records import U32
 from quorate.shards.frontends.etcd.client_limits import ClientUsage
-from quorate.shards.frontends.etcd.space import REQUEST_S, Found, State
+from quorate.shards.frontends.etcd.space import REQUEST_TIMEOUT_S, RangeResult, State
 from quorate.shards.frontends.etcd.watching.feed import Feed
 from quorate.shards.frontends.etcd.watching.watches import serve_watches
 from quorate.shards.frontends.etcd.wire.messages import Message, decode, encode
@@ -99,7 +99,7 @@ class Space:
         self.changed.unpark_all()
 
     async def _ask_leader(self) -> None:
-        await trio.sleep(0.001 if self.has_leader else REQUEST_S)
+        await trio.sleep(0.001 if self.has_leader else REQUEST_TIMEOUT_S)
         if not self.has_leader:
             raise refusal(TIMED_OUT)
 
@@ -112,7 +112,7 @@ class Space:
             await self._ask_leader()
         return State(self.revision, self.oldest)
 
-    async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> Found:
+    async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> RangeResult:
         await self._ask_leader()
         if 0 < asked.revision < self.oldest:
             raise refusal(Refusal.COMPACTED)
@@ -121,7 +121,7 @@ class Space:
         if asked.flags & EtcdFlag.KEYS_ONLY:
             found = [entry._replace(value=b"") for entry in found]
         self.entries_read += len(found)
-        return Found(self.revision, EtcdPage(tuple(found), len(found), True, b""))
+        return RangeResult(self.revision, EtcdPage(tuple(found), len(found), True, b""))
 
     @asynccontextmanager
     async def events(self, after: int) -> AsyncIterator[_Events]:
@@ -131,7 +131,7 @@ class Space:
         self.watches += 1
         yield _Events(self, max(after, 1))
 
-    def needed(self) -> nullcontext[None]:
+    def require_events(self) -> nullcontext[None]:
         return nullcontext()
 
     async def run(self) -> None:
@@ -188,7 +188,7 @@ class Client:
             self.unsent_bytes += len(message)
             self.unsent_max = max(self.unsent_max, self.unsent_bytes)
 
-    async def drained(self) -> None:
+    async def wait_drained(self) -> None:
         await self._drain.wait(lambda: self.unsent_bytes)
 
     def read(self, *, goes_on: bool = True) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.bench.load.micro.names import name_in
+from quorate.bench.load.micro.names import find_name_in_slot
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.wire.ids import CATALOG_ID, NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (
@@ -76,13 +76,15 @@ class Caller:
         """Makes a lock."""
         shard_map = self.engines.up[node].shard_map
         assert shard_map is not None
-        args, body = create_arguments("", name_in(shard_map.salt, SLOT, name), LockMachine.TYPE, 0, None)
+        args, body = create_arguments(
+            "", find_name_in_slot(shard_map.salt, SLOT, name), LockMachine.TYPE, 0, None
+        )
         answer = self.command(
             node, 200, self.sequence, CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body
         )
         assert answer is not None
         assert answer.code == Code.OK, answer
-        return PrimitiveId(SLOT, Revision(decode_found(answer.result).revision))
+        return PrimitiveId(SLOT, Revision(decode_catalog_entry(answer.result).revision))
 
     def _ask(self, node: NodeId, connection: int, request: int, record: bytes) -> Answer | None:
         frame = encode_requests([(request, GROUP, record)])

@@ -15,7 +15,7 @@ from quorate.shards.replica.system.records import (
     admit_record,
     create_group_record,
     level_record,
-    place_record,
+    placement_record,
     setting_record,
 )
 from quorate.shards.replica.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole, Setting
@@ -48,7 +48,7 @@ class Growing(Engines):
         """Logs a record in group 0, and returns the answer's body."""
         leader = self.leader_of(SYSTEM_GROUP)
         answers: list[bytes] = []
-        leader._answered[NodePart.OPENINGS] = lambda origin, answer: answers.append(answer)
+        leader._answer_handlers[NodePart.OPENINGS] = lambda origin, answer: answers.append(answer)
         leader.routing.route(Origin(leader.node, NodePart.OPENINGS, 0), SYSTEM_GROUP, record)
         while not answers:
             self.run(5)
@@ -98,7 +98,7 @@ class Growing(Engines):
         wanted = [
             PlacedReplica(known.get(NodeId(node), NEW), NodeId(node), role) for node, role in roles.items()
         ]
-        self.log(place_record(group, present, wanted))
+        self.log(placement_record(group, present, wanted))
 
     def members(self, group: GroupId) -> list[int]:
         """The nodes that group 0 lists for a group, in order."""

@@ -13,7 +13,7 @@ from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.host.partitions.history import EVENT_ID, Event, History, value_of
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import PrimitiveId
-from quorate.primitives.wire.position import NUMBER_BITS, WHOLE, Position, mark_of
+from quorate.primitives.wire.position import ALL_EVENTS, EVENT_NUMBER_BITS, Position, make_watermark
 from tests.helpers.local_group import Group, slot_of
 
 CLUSTER_ID = b"cluster-of-tests"
@@ -38,7 +38,7 @@ class LocalWatch:
         self.group = group
         self.ref = ref
         self.existed = False
-        self.is_here = True
+        self.is_in_client_thread = True
         self._resolve = resolve
         self._partition = partition
         """Where the key is, once resolved."""
@@ -77,7 +77,7 @@ class LocalWatch:
             self._after.check(CLUSTER_ID, self._id, count)
             self._marks = list(self._after.marks)
         else:
-            self._marks = [mark_of(revision) if revision else 0] * count
+            self._marks = [make_watermark(revision) if revision else 0] * count
         self._watched = list(range(count)) if self._key is None else [self._partition()]
         return True
 
@@ -89,7 +89,7 @@ class LocalWatch:
         marks = list(self._marks)
         for partition in self._watched:
             if not self._events(partition):
-                marks[partition] = max(marks[partition], mark_of(revision))
+                marks[partition] = max(marks[partition], make_watermark(revision))
         return Position(CLUSTER_ID, self._id, tuple(marks))
 
     def pop(self) -> StreamEvent | None:
@@ -100,7 +100,7 @@ class LocalWatch:
             return self._mark()
         mark, partition, found = min(waiting, key=lambda one: one[:2])
         revision, number = EVENT_ID.unpack(mark)
-        self._marks[partition] = mark_of(revision, number)
+        self._marks[partition] = make_watermark(revision, number)
         if found.kind == EventKind.DELETED:
             raise Deleted("the primitive was deleted")
         former = self._value(partition, found.previous) if self._previous and found.previous else None
@@ -119,7 +119,7 @@ class LocalWatch:
         if history is None:
             return []
         mark = self._marks[partition]
-        cursor = EVENT_ID.pack(mark >> NUMBER_BITS, mark & WHOLE)
+        cursor = EVENT_ID.pack(mark >> EVENT_NUMBER_BITS, mark & ALL_EVENTS)
         if cursor < history.floor:
             raise Compacted("the position is no longer in the history")
         for found in history.after(cursor):

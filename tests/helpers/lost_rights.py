@@ -3,7 +3,7 @@
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_catalog_entry
 from quorate.primitives.types.lock import machine as locks
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId
 from quorate.primitives.wire.records import Register, SessionOp, Type, encode_command, encode_register
@@ -39,7 +39,7 @@ class Client:
         """Creates a primitive with the stage's own session."""
         stem = f"{stem} of {self.user}"
         created = self.users.hear([self.users.names(CatalogOp.CREATE, stem, 0, type_)], 100)[0]
-        return PrimitiveId(self.users.name(stem)[1], decode_found(created.result).revision)
+        return PrimitiveId(self.users.name(stem)[1], decode_catalog_entry(created.result).revision)
 
     def lock(self, stem: str) -> PrimitiveId:
         lock = self.create(stem, LOCK)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
+from quorate.primitives.host.applier import Applier, ApplierLimits, ApplyResult
 from quorate.primitives.host.moving.export import SlotExport
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, lookup_query
 from quorate.primitives.host.partitions.history import HistoryLimits
@@ -48,7 +48,7 @@ from quorate.primitives.wire.records import (
     encode_move,
     encode_register,
     encode_slots,
-    wants_flush,
+    needs_flush,
 )
 from tests.helpers.local_group import MemoryRows, answers_of
 
@@ -66,10 +66,10 @@ class Replica:
     def __init__(self) -> None:
         self.rows = MemoryRows()
         self.applier = Applier(GroupId(1), self.rows, machines(), limits=LIMITS)
-        self.entries: list[tuple[bytes, Applied]] = []
+        self.entries: list[tuple[bytes, ApplyResult]] = []
 
-    def apply(self, data: bytes) -> Applied:
-        if wants_flush(data):
+    def apply(self, data: bytes) -> ApplyResult:
+        if needs_flush(data):
             self.flush()
         applied = self.applier.apply(data)
         self.entries.append((data, applied))
@@ -100,7 +100,7 @@ class Group:
     def applier(self) -> Applier:
         return self.replicas[0].applier
 
-    def apply(self, now_ms: int, *records: bytes) -> Applied:
+    def apply(self, now_ms: int, *records: bytes) -> ApplyResult:
         data = encode_entry(now_ms + self.base_ms, records)
         first, *others = [replica.apply(data) for replica in self.replicas]
         assert all(other == first for other in others), "replicas differ"
@@ -226,7 +226,7 @@ class World:
 
     # -- entries -------------------------------------------------------------------------------------------
 
-    def apply(self, at: int, *records: bytes) -> Applied:
+    def apply(self, at: int, *records: bytes) -> ApplyResult:
         """Applies an entry in a moving group, and takes its deferred replies and ended sessions."""
         group = self.groups[at]
         before = self._registrations(group)
@@ -251,7 +251,7 @@ class World:
             for number, session in group.applier._alive.items()
         }
 
-    def apply_still(self, slot: int, *records: bytes) -> Applied:
+    def apply_still(self, slot: int, *records: bytes) -> ApplyResult:
         applied = self.still[slot].apply(self.now_ms, *records)
         for number, _, sequence, answer in applied.deferred:
             self.deferred_still[slot, number, sequence] = answer
@@ -436,7 +436,7 @@ class World:
         """Notes the session's number in the slot."""
         slot = numbering.slot
         sessions = self.groups[self.owner[slot]].applier.session_table
-        found = sessions.of_client(slot, numbering.session_id, numbering.number)
+        found = sessions.find_for_client(slot, numbering.session_id, numbering.number)
         if found is not None and numbering.alive:
             numbering.there = found.dedups[slot].session
             self.by_number[slot, numbering.there] = numbering
@@ -541,7 +541,7 @@ class World:
         while not export.is_complete:
             self.copy(move, 3000)
         self.groups[move.source].apply(self.now_ms)  # So that its log time is the present.
-        assert self.log(move, MoveStep.ACTIVATE, export.chunks, export.activation()) == Code.OK
+        assert self.log(move, MoveStep.ACTIVATE, export.chunks, export.encode_activation()) == Code.OK
         for slot in move.slots:
             self.owner[slot] = move.target
             self.epochs[slot] += 1
@@ -592,7 +592,7 @@ class World:
             assert listed == sorted(
                 f"\0{slot}/{type}".encode()
                 for (slot, type), (_, primitive) in self.primitives.items()
-                if self.owner[slot] == at and group.applier.knows(slot, primitive, 0)
+                if self.owner[slot] == at and group.applier.has_partition(slot, primitive, 0)
             )
             slots = {int.from_bytes(key[:2]) for key in state} - {GROUP_SLOT}
             assert all(self.owner[slot] == at for slot in slots), "rows are left behind"
@@ -624,4 +624,4 @@ def hand_over(appliers: list[Applier], rows: list[MemoryRows], slot: int = 0) ->
         if body is not None:
             log(target, MoveStep.STAGE, export.chunks - 1, body)
     target.flush(rows[1])
-    log(target, MoveStep.ACTIVATE, export.chunks, export.activation())
+    log(target, MoveStep.ACTIVATE, export.chunks, export.encode_activation())

@@ -11,9 +11,9 @@ import trio.testing
 
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.messages.wire import SectionKind, section, sections
+from quorate.shards.replica.messages.wire import SectionKind, encode_section, split_sections
 from quorate.shards.replica.system.levels import OWN_LEVELS
-from quorate.shards.runtime.peers.bootstrap import Statement, encode_statement
+from quorate.shards.runtime.peers.bootstrap import BootstrapStatement, encode_statement
 from quorate.shards.runtime.peers.handshake import PEER_VERSION, Feature, Hello, PeerRefused, Refusal
 from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
@@ -48,9 +48,9 @@ class Owner(Witness):
         """The refusal for every peer."""
         self.refusals: list[Refusal] = []
         listed = tuple(sorted((each, "x:1") for each in cluster))
-        self.said = Statement(name, self.store_id, "c:1", "p:1", listed, 1, 1, (), False, (), 0)
+        self.said = BootstrapStatement(name, self.store_id, "c:1", "p:1", listed, 1, 1, (), False, (), 0)
 
-    def hello(self, purpose: int, expected: str) -> Hello:
+    def build_hello(self, purpose: int, expected: str) -> Hello:
         hello = Hello(PEER_VERSION, purpose, self.name, expected, self.store_id, self.boot_id, b"")
         return hello._replace(levels=OWN_LEVELS, features=Feature.PACING)
 
@@ -58,32 +58,32 @@ class Owner(Witness):
     def store_id(self) -> bytes:
         return self.name.encode().ljust(16)
 
-    def statement(self) -> bytes:
+    def build_founding_frame(self) -> bytes:
         return encode_statement(self.said)
 
-    def check(self, hello: Hello, theirs: Statement) -> None:
+    def check(self, hello: Hello, theirs: BootstrapStatement) -> None:
         if self.refusal is not None:
             raise PeerRefused(self.refusal)
 
-    def refused(self, refusal: Refusal) -> PeerRefused:
+    def on_refused(self, refusal: Refusal) -> PeerRefused:
         self.refusals.append(refusal)
         self.wake()
         return PeerRefused(refusal, by_peer=True)
 
-    def peer_up(self, hello: Hello, theirs: Statement) -> None:
+    def on_peer_up(self, hello: Hello, theirs: BootstrapStatement) -> None:
         self.event("up", hello.name, hello.boot_id.decode().strip())
 
-    def peer_statement(self, name: str, theirs: Statement) -> None:
+    def on_peer_statement(self, name: str, theirs: BootstrapStatement) -> None:
         self.event("statement", name)
 
-    def peer_congested(self, name: str, is_congested: bool) -> None:
+    def on_peer_congestion(self, name: str, is_congested: bool) -> None:
         pass
 
-    def peer_sections(self, name: str, payload: bytes) -> None:
-        self.payloads += [(name, part) for _, part in sections(payload)]
+    def on_peer_sections(self, name: str, payload: bytes) -> None:
+        self.payloads += [(name, part) for _, part in split_sections(payload)]
         self.wake()
 
-    def peer_down(self, name: str) -> None:
+    def on_peer_down(self, name: str) -> None:
         self.event("down", name)
 
     async def admit(self, hello: Hello, request: JoinRequest) -> Admission:
@@ -130,4 +130,4 @@ def places(names: str, timing: MuxTiming = QUICK) -> list[Place]:
 
 
 def log(data: bytes, kind: int = SectionKind.RAFT) -> tuple[int, bytes]:
-    return Priority.LOG, section(kind, data)
+    return Priority.LOG, encode_section(kind, data)

@@ -11,9 +11,9 @@ from quorate.raftgroup.types import ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.engine.balancing.planner import plan
-from quorate.shards.engine.balancing.preview import carried_out
+from quorate.shards.engine.balancing.preview import simulate_steps
 from quorate.shards.engine.balancing.steps import Limits, Observations, Step
-from quorate.shards.replica.system.machine import place
+from quorate.shards.replica.system.machine import choose_initial_nodes
 from quorate.shards.replica.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
 
 CALM = Observations({}, None, {})
@@ -29,7 +29,7 @@ def founded(
     placements = {SYSTEM_GROUP: tuple(PlacedReplica(ReplicaId(node), node) for node in ids)}
     next_replica = nodes + 1
     for group in range(1, groups + 1):
-        chosen = place(group, ids, replicas, together=together)
+        chosen = choose_initial_nodes(group, ids, replicas, together=together)
         placements[GroupId(group)] = tuple(
             PlacedReplica(ReplicaId(next_replica + at), node) for at, node in enumerate(chosen)
         )
@@ -82,7 +82,7 @@ def settled(
         groups = [step.group for step in following if step.group is not None]
         assert len(set(groups)) == len(groups), "two changes of a group at once"
         steps += following
-        state = carried_out(state, following)
+        state = simulate_steps(state, following)
     raise AssertionError(f"never settles: {[step.reason for step in plan(state, seen, limits)][:5]}")
 
 

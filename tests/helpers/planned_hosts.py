@@ -2,7 +2,7 @@
 
 from quorate.router.shardmap import ShardMap
 from quorate.shards.engine.balancing.planner import plan
-from quorate.shards.engine.balancing.preview import carried_out
+from quorate.shards.engine.balancing.preview import simulate_steps
 from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import ReplicaRole
@@ -46,13 +46,13 @@ def settled(state, seen=CALM, limits=MANY):
         for step in steps:
             hosts = voters(state, step.placed)
             assert len(set(hosts)) == len(hosts), step.reason
-        state = carried_out(state, steps)
+        state = simulate_steps(state, steps)
     raise AssertionError(f"never settles: {steps[0].reason}")
 
 
 def broken(state):
     rules = Rules(state)
     return {
-        rules.broken(group, [one.node for one in placed if one.role == ReplicaRole.VOTER])
+        rules.find_broken_rule(group, [one.node for one in placed if one.role == ReplicaRole.VOTER])
         for group, placed in state.placements.items()
     } - {""}

@@ -79,7 +79,7 @@ class Probe(Machine):
         "long": (0, b"long" * 20),
     }
 
-    def opened(self, ctx: Context) -> None:
+    def on_opened(self, ctx: Context) -> None:
         """Leaves a row."""
         ctx.table(DATA).put(b"opened", b"%d" % ctx.partition)
         if ctx.config == b"raise":
@@ -141,12 +141,12 @@ class Probe(Machine):
             rows = view.view(DATA).scan(args[0], args[1], reverse=args[2])
             return Code.OK, b",".join(b"=".join(row) for row in rows)
         if op == Op.ALIVE:
-            return Code.OK, b"yes" if view.alive(args[0]) else b"no"
+            return Code.OK, b"yes" if view.is_alive(args[0]) else b"no"
         if op == Op.EVENTS:
             return Code.OK, b",".join(row for _, row in view.view(FIRED).scan())
         if op == Op.MARKED:
             mark = view.view(MARKS).get(args[0])
-            value = None if mark is None else view.event(mark)
+            value = None if mark is None else view.get_event_value(mark)
             return (Code.CONDITION, b"") if value is None else (Code.OK, value)
         if op == Op.EMIT:
             view.emit(16, b"query")  # type: ignore[attr-defined]  # another that cheats
@@ -156,7 +156,7 @@ class Probe(Machine):
             return OK
         raise ValueError("no such query")
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Notes it. ``again`` arms another that is due at once, ``raise`` fails, ``wake`` answers one."""
         _note(ctx, payload)
         if payload == b"again":

@@ -153,7 +153,7 @@ class Driver:
 
         def done() -> None:
             if node in self.unreachable:
-                self.core.disconnected(self.now_ms, connection)
+                self.core.on_disconnected(self.now_ms, connection)
                 return
             self.connections[connection] = ModelConnection(
                 self.cluster,
@@ -161,7 +161,7 @@ class Driver:
                 lambda data: self._reply(connection, data),
                 lambda: self._ended(connection),
             )
-            self.core.connected(self.now_ms, connection)
+            self.core.on_connected(self.now_ms, connection)
 
         self._later(connection, "up", done)
 
@@ -186,7 +186,7 @@ class Driver:
             if model.node in self.frozen:
                 self.frozen[model.node].append(lambda: arrive(part))
             else:
-                self.core.received(self.now_ms, connection, part)
+                self.core.on_received(self.now_ms, connection, part)
 
         for part in self._cut(data):
             self._later(connection, "down", lambda part=part: arrive(part))
@@ -207,7 +207,7 @@ class Driver:
 
         def done() -> None:
             if self.connections.pop(connection, None) is not None:
-                self.core.disconnected(self.now_ms, connection)
+                self.core.on_disconnected(self.now_ms, connection)
 
         self._later(connection, "down", done)
 
@@ -223,7 +223,7 @@ class Driver:
             if node is None or model.node == node:
                 del self.connections[connection]
                 model.lost()
-                self.core.disconnected(self.now_ms, connection)
+                self.core.on_disconnected(self.now_ms, connection)
 
     # --- Calls ----------------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.partitions.catalog import decode_found, lookup_id_query
+from quorate.primitives.host.partitions.catalog import decode_catalog_entry, lookup_id_query
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_value
@@ -79,7 +79,7 @@ class ModelConnection:
 
     def send(self, frame: bytes) -> None:
         if self.is_open and self.protocol.is_open:
-            self._send(self.protocol.sending(frame))
+            self._send(self.protocol.prepare_send(frame))
 
     def answer(self, request: int, answer: bytes) -> None:
         self.send(encode_answers([(request, answer)]))
@@ -118,7 +118,7 @@ class ModelConnection:
             version = negotiate(hello.capabilities, cluster.capabilities).version
             capabilities = cluster.capabilities if hello.has_range else None
             welcome = Welcome(version, CLUSTER_ID, self.node, b"b" * 16, cluster.map.version, capabilities)
-            self._send(self.protocol.sending(encode_welcome(welcome)))
+            self._send(self.protocol.prepare_send(encode_welcome(welcome)))
         elif kind == FrameKind.OPS:
             for request, group, record in decode_requests(payload):
                 cluster.operation(self, request, GroupId(group), record)
@@ -297,7 +297,7 @@ class ModelCluster:
         if (
             applier is None
             or applier.revision < bound
-            or not applier.knows(query.slot, query.primitive, query.partition)
+            or not applier.has_partition(query.slot, query.primitive, query.partition)
         ):
             refused = Code.NOT_LEADER
         if refused is not None or applier is None:
@@ -332,13 +332,13 @@ class ModelCluster:
 
     def _open(self, group: ModelGroup, asked: Any) -> None:
         applier = group.applier
-        if asked.type <= Type.SYSTEM or applier.knows(asked.slot, asked.primitive, asked.partition):
+        if asked.type <= Type.SYSTEM or applier.has_partition(asked.slot, asked.primitive, asked.partition):
             return
         home = self.holder(self.map.group(asked.primitive.slot), asked.primitive.slot)
         query = lookup_id_query(asked.primitive.slot, 1, asked.primitive.revision)
         answer = decode_answer(home.applier.query(query))
         if answer.code == Code.OK:
-            found = decode_found(answer.result)
+            found = decode_catalog_entry(answer.result)
             opening = Open(
                 asked.slot,
                 PrimitiveId(*asked.primitive),

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.types.counter.machine import NUMBER, CounterMachine
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
@@ -60,7 +60,7 @@ class Stage(Engines):
     def start(self, number: int) -> None:
         super().start(number)
         self.wakes_ms[NodeId(number)] = self.clock.now_ms
-        self.up[NodeId(number)]._answered[_PART] = self._answered
+        self.up[NodeId(number)]._answer_handlers[_PART] = self._answered
 
     def _answered(self, origin: Origin, answer: bytes) -> None:
         take = self._asked.pop(origin.request, None)
@@ -184,9 +184,9 @@ class Caller:
         assert answer.code == Code.OK
         self.number = int(answer.revision)
         args, body = create_arguments("", name, type, 0, None)
-        created = self.finish(self._send(CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body))
+        created = self.mark_restore_done(self._send(CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body))
         assert created.code == Code.OK, created
-        self.primitive = PrimitiveId(self.slot, decode_found(created.result).revision)
+        self.primitive = PrimitiveId(self.slot, decode_catalog_entry(created.result).revision)
 
     def send(self, op: int, *args: object, body: bytes = b"") -> int:
         """Sends a command, and returns its number."""
@@ -225,7 +225,7 @@ class Caller:
         for sequence in sorted(again & self._commands.keys()):
             self._try(sequence)
 
-    def finish(self, sequence: int) -> Answer:
+    def mark_restore_done(self, sequence: int) -> Answer:
         """Runs until a command is answered."""
         for turn in range(4000):
             if sequence in self.answers:
@@ -239,7 +239,7 @@ class Caller:
 
     def do(self, op: int, *args: object) -> Answer:
         """Sends a command, and runs until it is answered."""
-        return self.finish(self.send(op, *args))
+        return self.mark_restore_done(self.send(op, *args))
 
     def ask(self, op: int, *args: object) -> Answer:
         """Sends a linearizable query, and runs until it is answered."""
@@ -300,7 +300,7 @@ class Filling(Caller):
         ]
         self.rows += number
         for sequence in sequences:
-            assert self.finish(sequence).code == Code.OK
+            assert self.mark_restore_done(sequence).code == Code.OK
 
     def check(self) -> None:
         """Compares every row."""

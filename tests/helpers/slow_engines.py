@@ -12,7 +12,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, sections
+from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, split_sections
 from quorate.shards.replica.system.placement import InitialCluster
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
@@ -160,7 +160,7 @@ def _order(event: Event) -> tuple[float, int]:
 def _kinds(payload: bytes) -> list[int]:
     """The kind of each consensus message."""
     found: list[int] = []
-    for kind, data in sections(payload):
+    for kind, data in split_sections(payload):
         if kind == SectionKind.RAFT:
             found.append(data[4])
         elif kind == SectionKind.HEARTBEATS:

@@ -9,7 +9,7 @@ from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.host.rows.layout import HOST_ID, HostTable
 from quorate.primitives.host.two_phase.participant import TICK_MS
-from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
+from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, encode_node_record
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Type
@@ -61,7 +61,7 @@ class Stage:
         return lambda commits=True: self.node(NodeOp.FINISH, attempt, commits, *stored)
 
     def node(self, op, *args, body=b""):
-        return self.group.one(node_record(op, [SLOT, *args], body))
+        return self.group.one(encode_node_record(op, [SLOT, *args], body))
 
     def leftovers(self):
         self.group.advance(TICK_MS)

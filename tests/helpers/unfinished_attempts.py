@@ -7,8 +7,8 @@ from itertools import count
 from quorate import step
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.transactions.running_steps import begin, running_steps, waiting
-from quorate.primitives.transactions.shares import divide
+from quorate.primitives.transactions.running_steps import build_running_steps, start_methods, waiting
+from quorate.primitives.transactions.shares import divide_by_slot
 from quorate.primitives.wire.attempt_records import SLOTS_MAX
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.records import Type
@@ -31,9 +31,9 @@ async def begin_to_set(client, values, *, commits):
 
 async def begin_steps(client, given, *, commits):
     """The same for any steps in two slots, whose primitives the client has used."""
-    steps = running_steps(client, given, True)
-    begin(steps)
-    first, last = divide(client, waiting(steps), SLOTS_MAX).encoded
+    steps = build_running_steps(client, given, True)
+    start_methods(steps)
+    first, last = divide_by_slot(client, waiting(steps), SLOTS_MAX).encoded
     ticket = [next(_NUMBERS), (await client.shard_map()).epochs[last.slot], _LATE_REVISION]
     await _send(client, CatalogOp.PREPARE, [*ticket, last.slot], first)
     if commits:

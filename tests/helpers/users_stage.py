@@ -21,8 +21,8 @@ from quorate.primitives.wire.records import (
 )
 from quorate.router.wire.frames import HEADER_BYTES, decode_control, encode_control
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.replica.system.access import ANY_TYPE, EVERYTHING, Grant, Right, Token
-from quorate.shards.replica.system.records import role_record, switch_record, user_record
+from quorate.shards.replica.system.access import ADMIN_GRANT, ANY_TYPE, Grant, Right, Token
+from quorate.shards.replica.system.records import access_switch_record, role_record, user_record
 from tests.fuzz.asking import GROUP, ID, Asking
 
 READ, WRITE, ADMIN = Right.READ, Right.WRITE, Right.ADMIN
@@ -35,8 +35,8 @@ USERS: Final = {
     "reader": (Grant(READ, "", ANY_TYPE, "", True),),
     "writer": (Grant(WRITE, "", ANY_TYPE, "", True),),
     "owner": (Grant(ADMIN, "", ANY_TYPE, "", True),),
-    "monitor": (EVERYTHING._replace(right=READ),),
-    "root": (EVERYTHING,),
+    "monitor": (ADMIN_GRANT._replace(right=READ),),
+    "root": (ADMIN_GRANT,),
 }
 WITH_RIGHT: Final = {READ: "reader", WRITE: "writer", ADMIN: "owner"}
 WITHOUT: Final = ("nobody", "revoked", "elsewhere")
@@ -63,7 +63,7 @@ class Users(Asking):
         """For new names."""
         for user, grants in USERS.items():
             self.log(role_record(user, grants), user_record(user, [user]))
-        self.log(role_record("revoked", USERS["owner"]), switch_record(on=True))
+        self.log(role_record("revoked", USERS["owner"]), access_switch_record(on=True))
         self.enter("revoked")
         value = next(type_ for type_, name in NAMES.items() if name == "value")
         assert self.code(value, self.primitives[value], 1, is_query=False) == Code.BAD_REQUEST

@@ -22,7 +22,7 @@ from celery.schedules import BaseSchedule, crontab
 
 from quorate.celery import Scheduler
 from quorate.ops.integrations.celery import beat
-from quorate.ops.integrations.celery.schedules import resumed, skipped_runs
+from quorate.ops.integrations.celery.schedules import find_skipped_runs, resume_entry
 from quorate.ops.integrations.celery.timetable import LastRun, Periodic, Timetable
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -230,10 +230,10 @@ def test_over_a_change_of_clocks_an_outage_lists_what_a_running_beat_sends(
     runs = [LastRun(change - timedelta(days=1, hours=2), 0, "")]
     for minutes in range(0, 54 * 60, 10):
         shop.now = runs[0].at + timedelta(minutes=minutes)
-        if resumed(source, runs[-1]).is_due().is_due:
+        if resume_entry(source, runs[-1]).is_due().is_due:
             runs.append(LastRun(shop.now, 0, ""))
-    assert not any(skipped_runs(source, *pair) for pair in pairwise(runs))
-    missed = skipped_runs(source, runs[0], runs[-1])
+    assert not any(find_skipped_runs(source, *pair) for pair in pairwise(runs))
+    missed = find_skipped_runs(source, runs[0], runs[-1])
     assert (missed.at, missed.runs) == (runs[1].at, len(runs) - 2)
 
 
@@ -250,7 +250,7 @@ def test_tools_that_patch_apply_entry_see_each_run(shop: Shop, monkeypatch: pyte
 
 
 def test_only_the_newest_missed_runs_are_kept(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(beat, "KEPT_MISSED", 2)
+    monkeypatch.setattr(beat, "MISSED_RUNS_MAX", 2)
     scheduler = shop.sender(HOURLY)
     for hours in (2, 3, 4):
         shop.later(scheduler, hours=hours)

@@ -26,9 +26,9 @@ import quorate.blocking
 import quorate.celery
 import quorate.testing
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
-from quorate.ops.integrations.celery.broker.publishing import withheld
-from quorate.ops.integrations.celery.broker.shared_queues import TURNS_MAX, SharedDelivery
-from quorate.ops.integrations.celery.broker.topology import matches
+from quorate.ops.integrations.celery.broker.publishing import withhold_messages
+from quorate.ops.integrations.celery.broker.shared_queues import DELIVERIES_BEFORE_MOVE, SharedDelivery
+from quorate.ops.integrations.celery.broker.topology import binding_matches
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.testing import Cluster
 from tests.helpers.devprocess import free_port
@@ -152,7 +152,7 @@ def test_a_consumer_that_cannot_read_the_parts_waits_on(
     def fail_once(*_: Any, **__: Any) -> None:
         monkeypatch.delattr(connection.connection.parts, "read")
         connection.connection.cluster.session.lose()
-        connection.connection._check_messages()
+        connection.connection._check_for_lost_messages()
         raise TimeoutError
 
     monkeypatch.setattr(connection.connection.parts, "read", fail_once)
@@ -191,7 +191,7 @@ def test_expired_messages_are_removed_without_a_consumer(connect: Connect, jobs:
 @pytest.mark.parametrize("protocol", [1, 2])
 def test_only_a_worker_removes_a_task_that_has_expired(connect: Connect, protocol: int) -> None:
     connection = connect()
-    with Celery(set_as_current=False, task_protocol=protocol) as app, withheld() as submissions:
+    with Celery(set_as_current=False, task_protocol=protocol) as app, withhold_messages() as submissions:
         app.send_task("late", expires=0.001, queue=JOBS, connection=connection)
         app.send_task("plain", expiration=1, queue=JOBS, connection=connection)
         send(connection, {"task": "of another tool", "expires": "today"}, expiration=2)
@@ -242,7 +242,7 @@ def test_a_task_that_keeps_returning_moves_behind_its_priority(
     sender, seen = connect(**options), []
     for name, priority in (("bad", 1), ("good", 1), ("low", 0)):
         send(sender, name, headers={"task": name, "id": name}, priority=priority)
-    for turn in range(TURNS_MAX):
+    for turn in range(DELIVERIES_BEFORE_MOVE):
         consumer = connect(name=f"consumer {turn}", **options)
         wait_until(lambda: JOBS(sender.default_channel).queue_declare().message_count == 3)
         seen.append(message := get(consumer))
@@ -252,7 +252,7 @@ def test_a_task_that_keeps_returning_moves_behind_its_priority(
             consumer.connection.cluster.session.lose()
         consumer.close()
     wait_until(lambda: JOBS(sender.default_channel).queue_declare().message_count == 3)
-    assert [message.payload for message in seen] == ["bad"] * TURNS_MAX
+    assert [message.payload for message in seen] == ["bad"] * DELIVERIES_BEFORE_MOVE
     later = [(one.payload, one.delivery_info["redelivered"]) for one in iter(lambda: get(sender), None)]
     assert later == [("good", False), ("bad", True), ("low", False)]
 
@@ -267,7 +267,7 @@ def test_a_message_keeps_its_place_if_it_is_no_task_or_has_a_limit(
 ) -> None:
     connection = connect(**options)
     send(connection, "first", "second", **{"headers": {"task": "name", "id": "id"}, **properties})
-    for _ in range(TURNS_MAX):
+    for _ in range(DELIVERIES_BEFORE_MOVE):
         get(connection).requeue()
     assert rest(connection) == ["first", "second"]
 
@@ -288,8 +288,8 @@ def test_an_urgent_message_that_keeps_returning_lets_lower_priorities_run(connec
 def test_a_limit_that_only_the_queue_has_still_makes_a_dead_letter(connect: Connect, jobs: Any) -> None:
     connection = connect()
     send(connection, "bad", "good", headers={"task": "name", "id": "id"})
-    jobs.configure(attempts=TURNS_MAX + 2)
-    for _ in range(TURNS_MAX + 2):
+    jobs.configure(attempts=DELIVERIES_BEFORE_MOVE + 2)
+    for _ in range(DELIVERIES_BEFORE_MOVE + 2):
         get(connection).requeue()
     assert rest(connection) == ["good"] and jobs.stats().dead == 1
 
@@ -307,7 +307,7 @@ def test_a_task_whose_move_fails_is_neither_lost_nor_doubled(
         raise TimeoutError
 
     send(connection, "bad", "good", headers={"task": "name", "id": "id"})
-    for _ in range(TURNS_MAX):
+    for _ in range(DELIVERIES_BEFORE_MOVE):
         get(connection).requeue()
     monkeypatch.setattr(quorate.blocking.Client, "transact", fail)
     if is_applied:
@@ -438,7 +438,7 @@ def test_an_idle_consumer_waits_in_the_cluster_and_times_out_here(connect: Conne
     ],
 )
 def test_topics_match_by_the_rules_of_amqp(pattern: str, yes: list[str], no: list[str]) -> None:
-    assert [key for key in (*yes, *no) if matches("topic", pattern, key)] == yes
+    assert [key for key in (*yes, *no) if binding_matches("topic", pattern, key)] == yes
 
 
 @pytest.mark.long("scenarios", but_first=True)
@@ -568,7 +568,7 @@ def test_a_queue_whose_consumer_has_gone_collects_nothing(
 def test_the_queue_of_a_worker_that_has_gone_stays_only_while_it_has_messages(
     connect: Connect, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.ops.integrations.celery.broker.channel.DIRECT_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.ops.integrations.celery.broker.channel.DIRECT_QUEUE_IDLE_SECONDS", 0.001)
     monkeypatch.setattr("quorate.ops.integrations.chores.PAUSE_S", 0.01)
     full, empty = Queue("a@host.dq2"), Queue("b@host.dq2")
     leaving, topology = connect(name="leaving"), quorate_client.sorted_map("celery/topology")

@@ -56,7 +56,7 @@ def test_a_sweep_keeps_exactly_the_parts_whose_owner_was_written(
     writer: Client, quorate_client: Client, monkeypatch: pytest.MonkeyPatch, kind: str, has_written: bool
 ) -> None:
     owner = {"map": "pages", "key": "home"} if kind == "map" else {"queue": "jobs"}
-    storing = Parts(writer, "pages/parts").stored(VALUE, owner, None, timeout=GUARD_S)
+    storing = Parts(writer, "pages/parts").store_for_owner(VALUE, owner, None, timeout=GUARD_S)
     with pytest.raises(Died), storing as reference:
         if has_written:
             writer.map("pages").put("home", reference)
@@ -66,7 +66,7 @@ def test_a_sweep_keeps_exactly_the_parts_whose_owner_was_written(
     sweeper = Parts(quorate_client, "pages/parts")
     sweeper.sweep()
     assert sweeper.read(reference, timeout=GUARD_S) == VALUE  # Its writer may still be at work.
-    monkeypatch.setattr(parts, "NEW_S", -1)
+    monkeypatch.setattr(parts, "OWNER_WRITE_LIMIT_S", -1)
     quorate_client.sorted_map("pages/parts").remove("sweeping")
     sweeper.sweep()
     assert sweeper.read(reference, timeout=GUARD_S) == (VALUE if has_written else None)
@@ -80,11 +80,11 @@ def test_a_sweep_keeps_exactly_the_parts_whose_owner_was_written(
 def test_a_writer_that_a_sweep_has_overtaken_fails_and_its_value_is_absent(
     quorate_client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(parts, "NEW_S", -1)
+    monkeypatch.setattr(parts, "OWNER_WRITE_LIMIT_S", -1)
     pages = LargeMap(quorate_client, "pages")
     with (
         pytest.raises(quorate.Unavailable, match="store it again"),
-        pages.stored("home", VALUE, None, timeout=GUARD_S) as reference,
+        pages.prepare_value("home", VALUE, None, timeout=GUARD_S) as reference,
     ):
         pages.parts.sweep()
         pages.map.put("home", reference)

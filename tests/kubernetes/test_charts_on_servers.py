@@ -81,7 +81,7 @@ class Shop:
         items = list(objects.all(replicas_of(spec)))
         if backup:
             wanted = resource("Backup", "shop", VERSION, spec={"cluster": "shop", **backup})
-            items += objects.backup(self._apply(wanted))
+            items += objects.backup_objects(self._apply(wanted))
         self._apply({"apiVersion": "v1", "kind": "List", "items": items})
 
     def _apply(self, wanted: Object) -> Object:

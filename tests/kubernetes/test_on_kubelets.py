@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Postgres, unprivileged
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Postgres, unprivileged_options
 from quorate.ops.kubernetes.objects import VERSION
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.levels import LEVEL
@@ -463,7 +463,7 @@ def database(namespace: Namespace, tmp_path: Path) -> Iterator[Postgres]:
     with namespace.kubelets.network(), a_server(listen_addresses=f"127.0.0.1,{GATEWAY}") as server:
         for name in ("server.crt", "server.key"):
             shutil.copy(tmp_path / "right" / name, server.data)
-            os.chown(server.data / name, unprivileged()["user"], unprivileged()["group"])
+            os.chown(server.data / name, unprivileged_options()["user"], unprivileged_options()["group"])
         with (server.data / "pg_hba.conf").open("a") as rules:
             rules.write(f"hostssl {OWNER} {OWNER} 10.244.0.0/16 scram-sha-256\n")
         server.stop()

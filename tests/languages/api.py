@@ -11,13 +11,13 @@ from contextlib import contextmanager
 
 from google.protobuf import message_factory
 
-from quorate.shards.frontends.api.messages import describe
+from quorate.shards.frontends.api.messages import build_file_descriptor
 from tests.helpers.devprocess import environment
 from tests.helpers.grpcclient import GrpcClient
 from tests.helpers.waiting import GUARD_S
 
 SECRET = "the-secret-of-a-test"
-CLASSES = message_factory.GetMessages([describe()])
+CLASSES = message_factory.GetMessages([build_file_descriptor()])
 
 
 def path_of(method):

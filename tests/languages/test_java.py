@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 
 import quorate.blocking
-from quorate.router.languages.schema import camel, load
+from quorate.router.languages.schema import load, to_pascal_case
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.jvm import java, maven, needs_java
@@ -80,7 +80,9 @@ def test_the_service_understands_every_method(start):
         name.removeprefix("Distributed").replace("Primitives", "Client").replace("await", "wait").lower(): how
         for name, how in lines
     }
-    wanted = {f"{one.name}.{camel(it.name)}".lower() for one in load().services for it in one.methods}
+    wanted = {
+        f"{one.name}.{to_pascal_case(it.name)}".lower() for one in load().services for it in one.methods
+    }
     assert wanted - set(outcomes) == {"session.open", "session.batch", "client.transact"}
     failed = {name: how for name, how in outcomes.items() if how.split()[0] not in ("ok", "TimedOut")}
     assert set(failed) <= {f"machine.{name}" for name in ("ask", "call", "drop", "retry", "upgrade")}, str(

@@ -8,7 +8,7 @@ import pytest
 
 import quorate.blocking
 from quorate.primitives.wire.codec import decode_value, encode_value
-from quorate.primitives.wire.typed_codec import _rank
+from quorate.primitives.wire.typed_codec import _set_sort_key
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.language_values import ROWS, STORED
@@ -52,7 +52,7 @@ def test_generated_values_come_back_and_their_sets_have_the_order_of_python(prog
         sets = [value["mixed"] for _, value in client.map("all").items()]
     assert len(sets) == 200 * TIMES
     for members in sets:
-        assert members == sorted(members, key=_rank)
+        assert members == sorted(members, key=_set_sort_key)
 
 
 def test_losses_and_coercions_are_refused_but_no_ordinary_class_or_old_form(program):

@@ -11,7 +11,7 @@ import pytest
 import quorate.testing
 from quorate.ops.cli.app import run
 from quorate.ops.cli.exits import Failure
-from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.dev import create_certificates
 from quorate.ops.nodes.options import Options
 from quorate.ops.testing.cluster import Cluster
@@ -101,7 +101,7 @@ def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(
 
 def test_an_address_for_other_computers_needs_tls(tmp_path):
     with pytest.raises(Failure, match=r"--grpc .* not encrypted"):
-        settings(Options(name="n1", data=str(tmp_path), listen="127.0.0.1:1", grpc="0.0.0.0:2"))
+        build_settings(Options(name="n1", data=str(tmp_path), listen="127.0.0.1:1", grpc="0.0.0.0:2"))
 
 
 def test_a_node_without_the_port_loads_nothing_of_it(tmp_path):

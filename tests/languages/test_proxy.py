@@ -15,7 +15,7 @@ import yaml
 import quorate.testing
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure
-from quorate.ops.proxy.listening import listening
+from quorate.ops.proxy.listening import open_listener
 from quorate.ops.proxy.running import Proxy, find_secret
 from quorate.shards.frontends.gate.connection_limits import UNAUTHENTICATED_CALLS_MAX
 from tests.helpers.devprocess import environment, free_port
@@ -87,8 +87,8 @@ def test_a_socket_is_private_and_replaces_only_a_stale_one(tmp_path):
     path = tmp_path / "s"
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(path))
-    with listening(f"unix:{path}"):
-        with pytest.raises(Failure, match="in use"), listening(f"unix:{path}"):
+    with open_listener(f"unix:{path}"):
+        with pytest.raises(Failure, match="in use"), open_listener(f"unix:{path}"):
             pass
         assert path.stat().st_mode & 0o777 == 0o600
     assert not path.exists()
@@ -108,7 +108,7 @@ def test_wrong_settings_are_reported_at_the_start(tmp_path):
         with pytest.raises(Failure):
             Proxy(CommonOptions(url=url), b"secret")
     for address in ("0.0.0.0:0", "7390", "127.0.0.1:70000", "unix:"):
-        with pytest.raises(Failure, match="--listen"), listening(address):
+        with pytest.raises(Failure, match="--listen"), open_listener(address):
             pass
 
 

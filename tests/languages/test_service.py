@@ -357,7 +357,7 @@ def test_a_session_allows_for_what_its_program_has_seen_in_an_earlier_one(node):
             nursery.start_soon(session.run, started.set)
             await started.wait()
             session.close()
-            return session.client.driver.core._dispatcher.follows_another
+            return session.client.driver.core._dispatcher.is_successor
 
     assert trio.run(follows_another)
 

@@ -13,10 +13,10 @@ from google.protobuf import descriptor_pb2
 
 import quorate.blocking
 from quorate.ops.generators.model import Unsupported
-from quorate.ops.generators.specification import mark_new_fields, number
+from quorate.ops.generators.specification import mark_new_fields, number_fields
 from quorate.primitives.registry import TYPES
-from quorate.router.languages.schema import FILE, Field, Schema, load
-from quorate.shards.frontends.api.messages import describe
+from quorate.router.languages.schema import SCHEMA_FILE, Field, Schema, load
+from quorate.shards.frontends.api.messages import build_file_descriptor
 from tests.compat.former import take_former_release
 from tests.etcd.installing import INSTALLED
 from tests.helpers.devprocess import ROOT, environment
@@ -52,15 +52,15 @@ def test_a_new_field_changes_no_number_and_a_lost_one_is_refused():
     fields = schema.messages["MapServicePutRequest"].fields
     before = [field.number for field in fields]
     fields.insert(0, Field("new", "int"))
-    number(schema, load())
+    number_fields(schema, load())
     assert [field.number for field in fields] == [max(before) + 1, *before]
     fields[2].name = "renamed"
     with pytest.raises(Unsupported, match=r"MapServicePutRequest\.key"):
-        number(schema, load())
+        number_fields(schema, load())
 
 
 def test_each_option_that_release_0_9_lacks_needs_a_later_api_version(tmp_path):
-    file = take_former_release(tmp_path, "2cee5d30") / FILE.relative_to(FILE.parents[2])
+    file = take_former_release(tmp_path, "2cee5d30") / SCHEMA_FILE.relative_to(SCHEMA_FILE.parents[2])
     expected = load()
     mark_new_fields(expected, msgspec.json.decode(file.read_bytes(), type=Schema))
     for name, message in load().messages.items():
@@ -95,7 +95,7 @@ def test_buf_finds_no_flaw_and_no_break_and_reads_what_the_service_serves(node_m
     for field in (field for message in file.message_type for field in message.field):
         field.ClearField("json_name")
     file.ClearField("options")
-    is_same = file == describe()
+    is_same = file == build_file_descriptor()
     assert is_same
 
 

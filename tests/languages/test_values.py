@@ -141,4 +141,4 @@ def test_python_writes_the_row_and_reads_what_each_language_writes(name):
     assert codec(name).encode(VALUES[name]).hex() == row["stored"]
     for form in (row["stored"], *row.get("writes", {}).values()):
         assert codec(name).read(bytes.fromhex(form)) == VALUES[name]
-        assert codec(name).matcher(bytes.fromhex(row["stored"]))(bytes.fromhex(form))
+        assert codec(name).make_matcher(bytes.fromhex(row["stored"]))(bytes.fromhex(form))

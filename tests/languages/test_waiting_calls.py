@@ -74,7 +74,7 @@ def test_a_client_that_reads_gets_more_answers_than_are_kept(api, is_batched):
 
 async def test_answers_without_room_are_read_again_and_those_that_then_wait_stop_no_other(autojump_clock):
     unread, answered, caught_up = rereading.KEPT_BYTES_MAX + 1, [], trio.Event()
-    reads = rereading.Rereading(lambda: unread, caught_up.wait)
+    reads = rereading.ReadRepeater(lambda: unread, caught_up.wait)
 
     async def get(name, size):
         async def read():
@@ -86,7 +86,10 @@ async def test_answers_without_room_are_read_again_and_those_that_then_wait_stop
         answered.append(name)
 
     async with trio.open_nursery() as nursery:
-        for name, size in [(DOWN, 10_000)] * 3 * rereading.AGAIN_MAX + [("large", 10_000), ("small", 10)]:
+        for name, size in [(DOWN, 10_000)] * 3 * rereading.RETRIES_AT_ONCE_MAX + [
+            ("large", 10_000),
+            ("small", 10),
+        ]:
             nursery.start_soon(get, name, size)
             await wait_all_tasks_blocked()
         assert answered == ["small"]

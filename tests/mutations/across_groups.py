@@ -40,28 +40,28 @@ def _early_forget(patch):
     suites=PAUSED,
 )
 def _read_ignores(patch):
-    patch.setattr(Reads, "_waits_for_reservation", lambda *_: False)
+    patch.setattr(Reads, "_enqueue_if_reserved", lambda *_: False)
 
 
 @mutation("writer-passes-readers", "A write ignores shared reservations.", rule=NEVER_FAILS, suites=CALM)
 def _writer_passes(patch):
-    find = Owners.find
+    find = Owners.find_conflict
 
     def find_writers(self, scope, found=None):
         return find(self, [(address, key, True) for address, key, _ in scope], found)
 
-    patch.setattr(Owners, "find", find_writers)
+    patch.setattr(Owners, "find_conflict", find_writers)
 
 
 @mutation("creation-passes-readers", "CREATE ignores a reserved name.", rule=NEVER_FAILS, suites=CALM)
 def _creation_passes(patch):
-    scope = Reservations._of_host
+    scope = Reservations._scope_of_host_command
 
     def scope_without_create(self, command, target):
         is_create = command.type == Type.CATALOG and command.op == CatalogOp.CREATE
         return [] if is_create else scope(self, command, target)
 
-    patch.setattr(Reservations, "_of_host", scope_without_create)
+    patch.setattr(Reservations, "_scope_of_host_command", scope_without_create)
 
 
 @mutation(

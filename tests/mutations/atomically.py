@@ -8,8 +8,10 @@ RULE, SUITES = "transactions are strictly serializable", ("bank",)
 
 
 def _ignore_reads(patch, is_ignored):
-    reads = Transaction._reads
-    patch.setattr(Transaction, "_reads", lambda self: [one for one in reads(self) if not is_ignored(one)])
+    reads = Transaction._list_reads
+    patch.setattr(
+        Transaction, "_list_reads", lambda self: [one for one in reads(self) if not is_ignored(one)]
+    )
 
 
 @mutation("absent-key-unchecked", "The commit ignores a read that found nothing.", rule=RULE, suites=SUITES)
@@ -27,4 +29,4 @@ def _torn_view(patch):
     async def trusting(self):
         return True
 
-    patch.setattr(Transaction, "_saw_one_moment", trusting)
+    patch.setattr(Transaction, "_are_reads_consistent", trusting)

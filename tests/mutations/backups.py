@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.primitives.host.two_phase.participant import Participant
-from quorate.primitives.host.two_phase.pauses import Pauses
+from quorate.primitives.host.two_phase.pauses import CommitPauses
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.shards.engine.snapshots import backups
 from quorate.shards.node.offline import reservations
@@ -25,13 +25,13 @@ def _commit_during_a_pause(patch: Patch) -> None:
 
 @mutation("expired-pause-confirmed", "A group confirms a pause that has expired.", rule=RULE, suites=SUITES)
 def _expired_pause_confirmed(patch: Patch) -> None:
-    resume = Pauses.resume
+    resume = CommitPauses.resume
 
-    def confirming(self: Pauses, token: bytes) -> Result:
+    def confirming(self: CommitPauses, token: bytes) -> Result:
         resume(self, token)
         return OK
 
-    patch.setattr(Pauses, "resume", confirming)
+    patch.setattr(CommitPauses, "resume", confirming)
 
 
 @mutation("restore-ignores-decisions", "A restore drops every reservation.", rule=RULE, suites=SUITES)

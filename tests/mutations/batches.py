@@ -107,7 +107,7 @@ def _batch_answered_in_another_order(patch: Patch) -> None:
 def _batch_waits(patch: Patch) -> None:
     def defer(self: HostContext) -> bytes:
         self.is_deferred = True
-        return WAITER.pack(self.session, self._here.key[0], self.sequence)
+        return WAITER.pack(self.session, self._current_instance.key[0], self.sequence)
 
     patch.setattr(HostContext, "defer", defer)
 
@@ -197,9 +197,9 @@ def _batch_s_refusal_goes_for_the_first(patch: Patch) -> None:
     def refused(
         self: SessionCore, now_ms: int, link: NodeLink, group: GroupSession, first: Call, answer: Answer
     ) -> None:
-        self._answered(now_ms, link, group, first, answer)
+        self._apply_answer(now_ms, link, group, first, answer)
 
-    patch.setattr(SessionCore, "_refused", refused)
+    patch.setattr(SessionCore, "_on_batch_refused", refused)
 
 
 @mutation(
@@ -212,10 +212,10 @@ def _given_back_as_answered(patch: Patch) -> None:
     renew = Pipeline.renew
 
     def marked(self: Pipeline) -> Any:
-        returned = list(self.returned)
+        returned = list(self.unapplied)
         pipeline = renew(self)
         for call in returned:
-            call.answered = True
+            call.is_answered = True
         return pipeline
 
     patch.setattr(Pipeline, "renew", marked)

@@ -17,7 +17,7 @@ from quorate.bench.verify.world.database.server import Server
 from quorate.shards.storage.database import journal, steps
 from quorate.shards.storage.database.follower import Follower
 from quorate.shards.storage.database.kept import KeptRecords
-from quorate.shards.storage.database.roles import Roles, engine_settings
+from quorate.shards.storage.database.roles import Roles, adapt_engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.writer import Writer
 from quorate.shards.storage.store import store_writer
@@ -74,9 +74,9 @@ def _takeover_behind_unread_records(patch: Patch) -> None:
 )
 def _reads_wait_for_no_append(patch: Patch) -> None:
     def unshared(*given: Any) -> Any:
-        return replace(engine_settings(*given), shares_store=False)
+        return replace(adapt_engine_settings(*given), shares_store=False)
 
-    patch.setattr(process, "engine_settings", unshared)
+    patch.setattr(process, "adapt_engine_settings", unshared)
 
 
 @mutation(
@@ -165,7 +165,7 @@ def _writer_keeps_no_records(patch: Patch) -> None:
     suites=_FAILOVERS,
 )
 def _takeover_after_any_failover(patch: Patch) -> None:
-    objection = journal.objection
+    objection = journal.find_takeover_obstacle
     swap(patch, journal, "objection", lambda state, is_lossless: objection(state, True))
 
 

@@ -1,6 +1,6 @@
 """Planted bugs in the effects of users' state machines."""
 
-from quorate.primitives.host.effects.applying import Effects
+from quorate.primitives.host.effects.applying import EffectsApplier
 from tests.mutations.registry import mutation
 
 
@@ -11,4 +11,4 @@ from tests.mutations.registry import mutation
     suites=("dice",),
 )
 def _stamp_unchecked(patch):
-    patch.setattr(Effects, "is_stale", lambda self, instance, expected: False)
+    patch.setattr(EffectsApplier, "is_stale", lambda self, instance, expected: False)

@@ -96,7 +96,7 @@ def _rounds_not_awaited(patch: Patch) -> None:
         self._waits.clear()
         return found
 
-    patch.setattr(StoreWriter, "due", hasty)
+    patch.setattr(StoreWriter, "pop_ready_work", hasty)
 
 
 @mutation(
@@ -114,7 +114,7 @@ def _earlier_rounds_not_awaited(patch: Patch) -> None:
                 found.extend(self._waits.popleft()[1])
         return found
 
-    patch.setattr(StoreWriter, "due", hasty)
+    patch.setattr(StoreWriter, "pop_ready_work", hasty)
 
 
 @mutation(
@@ -130,7 +130,7 @@ def _leader_counts_itself_unsynced(patch: Patch) -> None:
         ready = take(self)
         if ready is not None and ready.entries:
             last = ready.entries[-1]
-            self.synced(last.term, last.index)
+            self.on_synced(last.term, last.index)
         return ready
 
     patch.setattr(Replica, "ready", early)
@@ -213,4 +213,4 @@ def _campaign_before_all_is_applied(patch: Patch) -> None:
     suites=("hung-disk",),
 )
 def _hung_disk_keeps_leading(patch: Patch) -> None:
-    patch.setattr(HungDisks, "_sideline", lambda self, lags, limit_ms: None)
+    patch.setattr(HungDisks, "_update_sidelining", lambda self, lags, limit_ms: None)

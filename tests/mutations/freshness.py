@@ -43,12 +43,12 @@ def _read_forgets_what_was_seen(patch: Patch) -> None:
     suites=READS,
 )
 def _causal_read_ignores_the_position(patch: Patch) -> None:
-    due = FollowerReads.due
+    due = FollowerReads.pop_due
 
     def heedless(self: FollowerReads, now_ms: int, applied: Index, revision: int, *, leads: bool) -> Any:
         return due(self, now_ms, applied, (1 << 64) - 1, leads=leads)
 
-    patch.setattr(FollowerReads, "due", heedless)
+    patch.setattr(FollowerReads, "pop_due", heedless)
 
 
 @mutation(
@@ -68,13 +68,13 @@ def _stale_read_without_a_proof(patch: Patch) -> None:
     suites=("reads-unit", "far-reads", "reads"),
 )
 def _age_from_the_proofs_arrival(patch: Patch) -> None:
-    due = FollowerReads.due
+    due = FollowerReads.pop_due
 
     def late(self: FollowerReads, now_ms: int, applied: Index, revision: int, *, leads: bool) -> Any:
         self._proofs = [proof._replace(began_ms=now_ms) for proof in self._proofs]
         return due(self, now_ms, applied, revision, leads=leads)
 
-    patch.setattr(FollowerReads, "due", late)
+    patch.setattr(FollowerReads, "pop_due", late)
 
 
 @mutation(
@@ -111,7 +111,7 @@ def _watch_resumes_too_late(patch: Patch) -> None:
     suites=WATCHES,
 )
 def _watch_resumed_off_by_one(patch: Patch) -> None:
-    patch.setattr(streams, "behind", lambda revision: EVENT_ID.pack(revision + 1, 0xFFFF))
+    patch.setattr(streams, "position_after", lambda revision: EVENT_ID.pack(revision + 1, 0xFFFF))
 
 
 @mutation(

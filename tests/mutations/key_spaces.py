@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.replicated.machine import Context, View
-from quorate.primitives.replicated.versions import Passing, Row
+from quorate.primitives.replicated.versions import Row, ScanBudget
 from quorate.primitives.types.etcd import machine_leases as etcd_leases
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
 from quorate.primitives.types.etcd import machine_transactions as etcd_transactions
@@ -24,12 +24,12 @@ from tests.mutations.registry import Patch, mutation
     suites=("kv-unit", "kv"),
 )
 def _check_ignored(patch: Patch) -> None:
-    check = kv_machine._check
+    check = kv_machine._evaluate_check
 
     def lenient(ctx: Context, step: kv_machine._Step) -> bool:
         return check(ctx, step) or (step.kind == kv_machine.Step.REVISION and ctx.revision % 5 == 0)
 
-    patch.setattr(kv_machine, "_check", lenient)
+    patch.setattr(kv_machine, "_evaluate_check", lenient)
 
 
 @mutation(
@@ -39,7 +39,7 @@ def _check_ignored(patch: Patch) -> None:
     suites=("kv-unit", "kv"),
 )
 def _removed_range_still_read(patch: Patch) -> None:
-    patch.setattr(kv_versions, "_holds", lambda removals, key, row, revision: True)
+    patch.setattr(kv_versions, "_survives_removals", lambda removals, key, row, revision: True)
 
 
 @mutation(
@@ -49,12 +49,12 @@ def _removed_range_still_read(patch: Patch) -> None:
     suites=("kv-unit", "kv"),
 )
 def _earlier_revision_too_early(patch: Patch) -> None:
-    former = kv_versions._former
+    former = kv_versions._scan_versions
 
     def early(view: View, start: bytes, end: bytes, revision: int, *rest: Any) -> Iterator[Row]:
         return former(view, start, end, revision - (revision % 3 == 0), *rest)
 
-    patch.setattr(kv_versions, "_former", early)
+    patch.setattr(kv_versions, "_scan_versions", early)
 
 
 @mutation(
@@ -79,12 +79,12 @@ def _entries_outlive_their_lease(patch: Patch) -> None:
     suites=("etcd-unit", "etcd"),
 )
 def _etcd_check_ignored(patch: Patch) -> None:
-    holds = etcd_transactions.holds
+    holds = etcd_transactions.evaluate_check
 
-    def lenient(view: View, check: EtcdCheck, passing: Passing) -> bool:
+    def lenient(view: View, check: EtcdCheck, passing: ScanBudget) -> bool:
         return holds(view, check, passing) or (check.target == EtcdTarget.MOD and view.revision % 5 == 0)
 
-    patch.setattr(etcd_transactions, "holds", lenient)
+    patch.setattr(etcd_transactions, "evaluate_check", lenient)
 
 
 @mutation(
@@ -94,12 +94,12 @@ def _etcd_check_ignored(patch: Patch) -> None:
     suites=("etcd-unit", "etcd"),
 )
 def _etcd_revision_too_early(patch: Patch) -> None:
-    at = etcd_revisions._at
+    at = etcd_revisions._to_group_revision
 
     def early(view: View, state: etcd_revisions.State, revision: int) -> int:
         return at(view, state, revision) - (revision % 7 == 0)
 
-    patch.setattr(etcd_revisions, "_at", early)
+    patch.setattr(etcd_revisions, "_to_group_revision", early)
 
 
 @mutation(

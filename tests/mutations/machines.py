@@ -61,7 +61,7 @@ def _replicas_differ(patch: Patch) -> None:
     suites=(*MACHINES, "timers", "presence"),
 )
 def _timers_in_another_order(patch: Patch) -> None:
-    begin, due = Timers.__init__, Timers.due
+    begin, due = Timers.__init__, Timers.list_due
     made = 0
     odd: dict[int, Timers] = {}
 
@@ -77,7 +77,7 @@ def _timers_in_another_order(patch: Patch) -> None:
         return found[::-1] if odd.get(id(self)) is self else found
 
     patch.setattr(Timers, "__init__", counted)
-    patch.setattr(Timers, "due", backwards)
+    patch.setattr(Timers, "list_due", backwards)
 
 
 @mutation(
@@ -87,7 +87,7 @@ def _timers_in_another_order(patch: Patch) -> None:
     suites=(*MACHINES, "timers", "presence"),
 )
 def _timers_by_ones_own_clock(patch: Patch) -> None:
-    begin, due = Timers.__init__, Timers.due
+    begin, due = Timers.__init__, Timers.list_due
     made = 0
     ahead: dict[int, tuple[Timers, int]] = {}
 
@@ -101,7 +101,7 @@ def _timers_by_ones_own_clock(patch: Patch) -> None:
         return due(self, log_time_ms + ahead[id(self)][1], *rest)
 
     patch.setattr(Timers, "__init__", counted)
-    patch.setattr(Timers, "due", early)
+    patch.setattr(Timers, "list_due", early)
 
 
 @mutation(
@@ -123,7 +123,7 @@ def _token_of_the_asking_command(patch: Patch) -> None:
     ) -> bytes:
         data = U64.pack(served)
         ctx.table(self._held_table).put(U64.pack(session) + data, name)
-        state = self._state(ctx, name)
+        state = self._load_state(ctx, name)
         self._save(ctx, name, state._replace(session=session, token=served, served=served, waiting=waiting))
         return data
 
@@ -144,11 +144,11 @@ def _granted_twice_at_withdrawal(patch: Patch) -> None:
             if name is not None:
                 self.release(ctx, name, session, U64.unpack(granted)[0])
             return OK
-        stander = self._line.withdraw(ctx, waiter)
+        stander = self._wait_queue.withdraw(ctx, waiter)
         if stander is not None:
-            self._leave(ctx, stander.place)
+            self._decrement_waiters(ctx, stander.place)
             name = stander.place[2:-8]
-            self._pass_on(ctx, name, self._state(ctx, name), 100)
+            self._grant_to_next_waiter(ctx, name, self._load_state(ctx, name), 100)
         return OK
 
     patch.setattr(Locks, "withdraw", withdraw)
@@ -197,7 +197,7 @@ def _leader_outlives_its_session(patch: Patch) -> None:
 )
 def _entries_outlive_their_sessions(patch: Patch) -> None:
     patch.setattr(entries, "is_void", lambda view, row: False)
-    patch.setattr(entries, "session_ended", lambda ctx, session: True)
+    patch.setattr(entries, "on_session_ended", lambda ctx, session: True)
 
 
 @mutation(
@@ -207,7 +207,7 @@ def _entries_outlive_their_sessions(patch: Patch) -> None:
     suites=(*MACHINES, "queue"),
 )
 def _element_delivered_and_kept(patch: Patch) -> None:
-    shift = queueops._shift
+    shift = queueops._pop_first
 
     def forgetful(ctx: Context, state: Any) -> tuple[Any, Result]:
         after, answer = shift(ctx, state)
@@ -216,7 +216,7 @@ def _element_delivered_and_kept(patch: Patch) -> None:
             return state, answer
         return after, answer
 
-    patch.setattr(queueops, "_shift", forgetful)
+    patch.setattr(queueops, "_pop_first", forgetful)
 
 
 @mutation(
@@ -239,12 +239,12 @@ def _queue_over_its_bound(patch: Patch) -> None:
     offer = queueops._offer
 
     def generous(ctx: Context, values: list[bytes]) -> Result:
-        state = queueops._state(ctx)
+        state = queueops._load_state(ctx)
         if not ctx.config or state.size + len(values) != U64.unpack(ctx.config)[0] + 1:
             return offer(ctx, values)
         queueops._save(ctx, state._replace(size=state.size - 1))
         answer = offer(ctx, values)
-        after = queueops._state(ctx)
+        after = queueops._load_state(ctx)
         queueops._save(ctx, after._replace(size=after.size + 1))
         return answer
 
@@ -261,7 +261,7 @@ def _queue_full_for_good(patch: Patch) -> None:
     offer = queueops._offer
 
     def mean(ctx: Context, values: list[bytes]) -> Result:
-        state = queueops._state(ctx)
+        state = queueops._load_state(ctx)
         if ctx.config and state.tail - state.cleared >= 40 and state.size + 1 >= U64.unpack(ctx.config)[0]:
             return queueops.CONDITION
         return offer(ctx, values)
@@ -405,12 +405,12 @@ def _addition_nobody_is_told_of(patch: Patch) -> None:
     suites=("keyed-unit", "counter-map"),
 )
 def _rank_of_another_number(patch: Patch) -> None:
-    rank = counter_map_machine._rank
+    rank = counter_map_machine._rank_key
 
     def wrong(at: bytes, number: int) -> bytes:
         return rank(at, number - (number % 8 == 7))
 
-    patch.setattr(counter_map_machine, "_rank", wrong)
+    patch.setattr(counter_map_machine, "_rank_key", wrong)
 
 
 @mutation(
@@ -421,9 +421,9 @@ def _rank_of_another_number(patch: Patch) -> None:
 )
 def _emptied_key_keeps_values(patch: Patch) -> None:
     patch.setattr(multimap_machine, "_sweep", lambda ctx, at, until: None)
-    find = multimap_machine._find
+    find = multimap_machine._load_key
     patch.setattr(
-        multimap_machine, "_find", lambda view, state, key: find(view, state, key)._replace(first=0)
+        multimap_machine, "_load_key", lambda view, state, key: find(view, state, key)._replace(first=0)
     )
 
 
@@ -447,7 +447,7 @@ def _second_popped_first(patch: Patch) -> None:
     pop = sorted_entries._pop
 
     def skipping(ctx: Context, args: list[Any]) -> Result:
-        first = next(entries.between(ctx, entries.meta_of(ctx)[:8], b"", b"", values=False), None)
+        first = next(entries.scan_range(ctx, entries.meta_of(ctx)[:8], b"", b"", values=False), None)
         if first is not None and args == [b"", b"", False] and ctx.revision % 5 == 0:
             args = [first[0] + b"\x00", b"", False]
         return pop(ctx, args)
@@ -462,7 +462,7 @@ def _second_popped_first(patch: Patch) -> None:
     suites=("tree-unit", "tree"),
 )
 def _node_without_its_parent(patch: Patch) -> None:
-    patch.setattr(tree_machine, "behind", lambda path: path)
+    patch.setattr(tree_machine, "subtree_end", lambda path: path)
 
 
 @mutation(
@@ -472,14 +472,14 @@ def _node_without_its_parent(patch: Patch) -> None:
     suites=(*MACHINES, "names"),
 )
 def _name_free_too_early(patch: Patch) -> None:
-    send = Deletions._send
+    send = Deletions._send_requests
 
     def hasty(self: Deletions) -> None:
         for deletion in list(self._deletions.values()):
-            self._end(deletion)
+            self._log_completion(deletion)
         send(self)
 
-    patch.setattr(Deletions, "_send", hasty)
+    patch.setattr(Deletions, "_send_requests", hasty)
 
 
 @mutation(
@@ -509,4 +509,4 @@ def _partition_stays(patch: Patch) -> None:
     suites=(*MACHINES, "names"),
 )
 def _deletion_nobody_takes_up(patch: Patch) -> None:
-    patch.setattr(Deleting, "_goes_on", lambda self, payload: False)
+    patch.setattr(Deleting, "_queue_if_unfinished", lambda self, payload: False)

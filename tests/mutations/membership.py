@@ -27,7 +27,7 @@ def _learner_counted(patch: Patch) -> None:
     def generous(s: State) -> None:
         reached = sorted((p.match for p in s.progress.values()), reverse=True)
         index = reached[len(s.incoming) // 2]
-        if index > s.commit and index >= s.own_first:
+        if index > s.commit and index >= s.term_first_index:
             s.commit = Index(index)
 
     swap(patch, leading, "advance_commit", generous)

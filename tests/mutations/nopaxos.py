@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.raftgroup.nopaxos import sequencing, state, syncing, views
-from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, Member, State
+from quorate.raftgroup.nopaxos.state import UNKNOWN, LeaderState, Member, State
 from quorate.raftgroup.types import NOBODY, Entry, EntryKind, Index, Message, ReplicaId
 from quorate.shards.replica.group.proposals import Waiters
 from tests.mutations.registry import Patch, mutation, swap
@@ -38,7 +38,7 @@ def _logged_before_sync(patch: Patch) -> None:
 def _no_op_not_agreed(patch: Patch) -> None:
     on_logged = syncing.on_logged
 
-    def trusting(s: State, lead: Leading, p: Member, m: Message) -> None:
+    def trusting(s: State, lead: LeaderState, p: Member, m: Message) -> None:
         on_logged(s, lead, p, m)
         if m.context:
             p.logged = max(p.logged, m.index)
@@ -53,7 +53,7 @@ def _no_op_not_agreed(patch: Patch) -> None:
     suites=NOPAXOS,
 )
 def _no_op_replaces_nothing(patch: Patch) -> None:
-    adopt = state.adopt
+    adopt = state.merge_entries
 
     def keeping(s: State, entries: Sequence[Entry], commit: Index) -> None:
         if entries[0].kind == EntryKind.NO_OP and s.log.term(entries[0].index) == entries[0].term:
@@ -71,9 +71,9 @@ def _no_op_replaces_nothing(patch: Patch) -> None:
 )
 def _tickets_not_checked(patch: Patch) -> None:
     def careless(s: State) -> None:
-        while s.skipped != UNKNOWN and s.log.last + 1 in s.held:
+        while s.no_op_count != UNKNOWN and s.log.last + 1 in s.held:
             s.log.append(s.held[s.log.last + 1][1])
-            state.release(s, s.log.last)
+            state.drop_buffered(s, s.log.last)
 
     swap(patch, sequencing, "log_held", careless)
 
@@ -95,10 +95,10 @@ def _logs_not_merged(patch: Patch) -> None:
     suites=NOPAXOS,
 )
 def _longest_log_ignored(patch: Patch) -> None:
-    next_source = views._next_source
+    next_source = views._choose_fetch_source
 
     def content(s: State) -> ReplicaId:
-        source, own = next_source(s), state.own_report(s)
+        source, own = next_source(s), state.make_own_report(s)
         return source if source != NOBODY and s.reports[source][:2] > own[:2] else NOBODY
 
     swap(patch, views, "_next_source", content)

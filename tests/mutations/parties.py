@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.replicated.line import LineEntry
+from quorate.primitives.replicated.line import WaitQueueEntry
 from quorate.primitives.replicated.machine import Context, Result
 from quorate.primitives.types.barrier import machine as barrier_machine
 from quorate.primitives.types.group import machine as group_machine
@@ -34,16 +34,16 @@ def _member_outlives_its_session(patch: Patch) -> None:
     suites=("parties-unit", "group"),
 )
 def _reply_of_another_member(patch: Patch) -> None:
-    take = group_machine._take
+    take = group_machine._deliver
 
-    def hasty(ctx: Context, message: LineEntry, token: bytes) -> Result:
+    def hasty(ctx: Context, message: WaitQueueEntry, token: bytes) -> Result:
         answer = take(ctx, message, token)
         if ctx.revision % 5 == 0:
             reply = b"\xff\x00\x02\x03?" + message.load[U64.size :]
             ctx.answer(message.waiter, (Code.OK, reply))
         return answer
 
-    patch.setattr(group_machine, "_take", hasty)
+    patch.setattr(group_machine, "_deliver", hasty)
 
 
 @mutation(
@@ -53,14 +53,14 @@ def _reply_of_another_member(patch: Patch) -> None:
     suites=("parties-unit", "latch"),
 )
 def _latch_opens_early(patch: Patch) -> None:
-    put = latch_machine._set
+    put = latch_machine._set_count
 
     def early(ctx: Context, count: int) -> Result:
         if count == 1:
             latch_machine._GATE.open(ctx)
         return put(ctx, count)
 
-    patch.setattr(latch_machine, "_set", early)
+    patch.setattr(latch_machine, "_set_count", early)
 
 
 @mutation(
@@ -70,8 +70,8 @@ def _latch_opens_early(patch: Patch) -> None:
     suites=("parties-unit", "barrier"),
 )
 def _barrier_opens_early(patch: Patch) -> None:
-    needed = barrier_machine._needed
-    patch.setattr(barrier_machine, "_needed", lambda view: max(1, needed(view) - 1))
+    needed = barrier_machine._required_parties
+    patch.setattr(barrier_machine, "_required_parties", lambda view: max(1, needed(view) - 1))
 
 
 @mutation(
@@ -81,7 +81,7 @@ def _barrier_opens_early(patch: Patch) -> None:
     suites=("parties-unit", "id_generator"),
 )
 def _ids_given_twice(patch: Patch) -> None:
-    apply, last = IdGeneratorMachine.execute, id_generator_machine._last
+    apply, last = IdGeneratorMachine.execute, id_generator_machine._last_id
 
     def greedy(self: IdGeneratorMachine, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         answer = apply(self, ctx, op, args, body)

@@ -56,7 +56,7 @@ def _withdrawn_request_still_blocks(patch: Patch) -> None:
     def forgetful(self: Permits, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
         if granted is not None:
             return withdraw(self, ctx, waiter, granted)
-        if self._line.withdraw(ctx, waiter) is not None:
+        if self._wait_queue.withdraw(ctx, waiter) is not None:
             state = self.state(ctx)
             self._save(ctx, state._replace(waiting=state.waiting - 1))
         return OK

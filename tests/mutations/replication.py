@@ -57,9 +57,9 @@ def _readindex_before_own_commit(patch: Patch) -> None:
     begin = leading.begin_reads
 
     def early(s: State) -> None:
-        own_first, s.own_first = s.own_first, Index(0)
+        own_first, s.term_first_index = s.term_first_index, Index(0)
         begin(s)
-        s.own_first = own_first
+        s.term_first_index = own_first
 
     swap(patch, leading, "begin_reads", early)
 
@@ -162,9 +162,9 @@ def _heartbeat_commit_not_capped(patch: Patch) -> None:
 def _back_off_by_one(patch: Patch) -> None:
     def slow(s: State, p: Any, m: Message) -> None:
         if p.state == leading.ProgressState.PROBE and m.index == p.next - 1:
-            p.probe(Index(max(p.match + 1, p.next - 1)))
+            p.become_probe(Index(max(p.match + 1, p.next - 1)))
         elif p.state == leading.ProgressState.REPLICATE and m.index > p.match:
-            p.probe(Index(max(p.match + 1, m.index)))
+            p.become_probe(Index(max(p.match + 1, m.index)))
 
     swap(patch, leading, "_move_probe_back", slow)
 

@@ -35,8 +35,8 @@ EARLY_MS = 900
     suites=LEASES,
 )
 def _expiry_before_the_lease_ends(patch: Patch) -> None:
-    expired = LeaderLeases.expired
-    patch.setattr(LeaderLeases, "expired", lambda self, now_ms: expired(self, now_ms + EARLY_MS))
+    expired = LeaderLeases.pop_expired
+    patch.setattr(LeaderLeases, "pop_expired", lambda self, now_ms: expired(self, now_ms + EARLY_MS))
 
 
 @mutation(
@@ -51,8 +51,8 @@ def _renewal_by_a_stale_leader(patch: Patch) -> None:
     def at_once(self: Reads, question: LeaseCheck, now_ms: int) -> None:
         confirm(self, question, now_ms)
         waiting = self.linearizable
-        asked = [one for one in waiting._asking if isinstance(one, LeaseCheck)]
-        waiting._asking = [one for one in waiting._asking if not isinstance(one, LeaseCheck)]
+        asked = [one for one in waiting._queued if isinstance(one, LeaseCheck)]
+        waiting._queued = [one for one in waiting._queued if not isinstance(one, LeaseCheck)]
         waiting._serving.append((self._replica.applied, list(asked)))
 
     patch.setattr(Reads, "confirm", at_once)
@@ -110,12 +110,12 @@ def _expiring_lease_renewed(patch: Patch) -> None:
     suites=LEASES,
 )
 def _leases_not_counted_anew(patch: Patch) -> None:
-    elected = LeaderLeases.elected
+    elected = LeaderLeases.on_elected
 
     def impatient(self: LeaderLeases, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
         elected(self, now_ms - 10_000, sessions)
 
-    patch.setattr(LeaderLeases, "elected", impatient)
+    patch.setattr(LeaderLeases, "on_elected", impatient)
 
 
 @mutation(
@@ -244,11 +244,11 @@ def _waiters_matched_by_index_only(patch: Patch) -> None:
 def _unknown_fate_told_as_refusal(patch: Patch) -> None:
     refusal = encode_answer(Code.OVERLOADED, 0)
 
-    def lose(self: applying.Applying, origins: Iterable[Any], outbox: Outbox) -> None:
+    def lose(self: applying.ApplyPipeline, origins: Iterable[Any], outbox: Outbox) -> None:
         for origin in origins:
             outbox.answer(origin, refusal)
 
-    patch.setattr(applying.Applying, "lose", lose)
+    patch.setattr(applying.ApplyPipeline, "answer_lost", lose)
 
 
 @mutation(
@@ -269,7 +269,7 @@ def _answer_to_an_earlier_boot(patch: Patch) -> None:
     suites=("engine-unit", *BOOTS, "reads"),
 )
 def _proof_for_an_earlier_boot(patch: Patch) -> None:
-    patch.setattr(FollowerReads, "number_from", lambda self, number: None)
+    patch.setattr(FollowerReads, "set_first_number", lambda self, number: None)
 
 
 @mutation(

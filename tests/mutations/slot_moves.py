@@ -10,7 +10,7 @@ from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.moving import moves
 from quorate.primitives.host.moving.export import ACTIVATION, SlotExport
 from quorate.primitives.host.moving.moves import Moves
-from quorate.primitives.host.slots import Frozen, Slots
+from quorate.primitives.host.slots import FrozenSlots, Slots
 from quorate.primitives.wire.records import Command, Move, MoveState, decode_slots, encode_slots
 from quorate.router.session.network.cluster import ClusterUpdates
 from quorate.shards.engine.jobs.outgoing_moves import OutgoingMove, Phase
@@ -57,7 +57,7 @@ def _freeze_ignores_epochs(patch: Patch) -> None:
     suites=MOVES,
 )
 def _frozen_slots_served(patch: Patch) -> None:
-    patch.setattr(Slots, "_stop", lambda self, slot: None)
+    patch.setattr(Slots, "_stop_serving", lambda self, slot: None)
 
 
 @mutation(
@@ -67,19 +67,19 @@ def _frozen_slots_served(patch: Patch) -> None:
     suites=MOVES,
 )
 def _left_epochs_forgotten(patch: Patch) -> None:
-    release, read = Slots.release, Moves._read
+    release, read = Slots.release, Moves._read_incoming
 
-    def forgetful(self: Slots, move: int) -> Frozen:
+    def forgetful(self: Slots, move: int) -> FrozenSlots:
         frozen = release(self, move)
-        self.gone.clear()
+        self.departed_epochs.clear()
         return frozen
 
-    def knows_no_end(self: Moves, move: int) -> moves._Incoming:
+    def knows_no_end(self: Moves, move: int) -> moves._IncomingMove:
         known = read(self, move)
         return moves._UNKNOWN if known.state == MoveState.ACTIVATED else known
 
     patch.setattr(Slots, "release", forgetful)
-    patch.setattr(Moves, "_read", knows_no_end)
+    patch.setattr(Moves, "_read_incoming", knows_no_end)
 
 
 @mutation(
@@ -90,7 +90,7 @@ def _left_epochs_forgotten(patch: Patch) -> None:
 )
 def _refusal_forgotten(patch: Patch) -> None:
     def forgetful(self: Moves, record: Move) -> int:
-        is_activated = self._read(record.move).state == MoveState.ACTIVATED
+        is_activated = self._read_incoming(record.move).state == MoveState.ACTIVATED
         return Code.CONDITION if is_activated else Code.OK
 
     patch.setattr(Moves, "_refuse", forgetful)
@@ -103,7 +103,7 @@ def _refusal_forgotten(patch: Patch) -> None:
     suites=MOVES,
 )
 def _thaws_without_refusal(patch: Patch) -> None:
-    enter = OutgoingMove._enter
+    enter = OutgoingMove._enter_phase
 
     def hasty(self: OutgoingMove, phase: int) -> None:
         enter(self, Phase.THAW if phase == Phase.REFUSE else phase)
@@ -114,7 +114,7 @@ def _thaws_without_refusal(patch: Patch) -> None:
             self.phase = Phase.THAW
 
     begin = OutgoingMove.__init__
-    patch.setattr(OutgoingMove, "_enter", hasty)
+    patch.setattr(OutgoingMove, "_enter_phase", hasty)
     patch.setattr(OutgoingMove, "__init__", began)
 
 
@@ -125,12 +125,12 @@ def _thaws_without_refusal(patch: Patch) -> None:
     suites=MOVES,
 )
 def _published_before_activated(patch: Patch) -> None:
-    enter = OutgoingMove._enter
+    enter = OutgoingMove._enter_phase
 
     def hasty(self: OutgoingMove, phase: int) -> None:
         enter(self, Phase.PUBLISH if phase == Phase.FINISH else phase)
 
-    patch.setattr(OutgoingMove, "_enter", hasty)
+    patch.setattr(OutgoingMove, "_enter_phase", hasty)
 
 
 @mutation(
@@ -143,7 +143,7 @@ def _activation_of_what_is_there(patch: Patch) -> None:
     activate = Moves._activate
 
     def careless(self: Moves, record: Move) -> int:
-        _, attempt, chunks, digest, _ = self._read(record.move)
+        _, attempt, chunks, digest, _ = self._read_incoming(record.move)
         body = digest + record.body[len(digest) :]
         return activate(self, record._replace(attempt=attempt, number=chunks, body=body))
 
@@ -181,7 +181,7 @@ def _moved_answers_lost(patch: Patch) -> None:
     def empty(self: SessionTable, number: int, slot: int) -> DeduplicationTable:
         return DeduplicationTable(self._rows, number, slot)
 
-    patch.setattr(SessionTable, "stored_dedup", empty)
+    patch.setattr(SessionTable, "open_dedup_lazily", empty)
 
 
 @mutation(
@@ -191,7 +191,7 @@ def _moved_answers_lost(patch: Patch) -> None:
     suites=MOVES,
 )
 def _moved_timer_lost(patch: Patch) -> None:
-    patch.setattr(SlotExport, "_timers_changed", lambda self, rows: None)
+    patch.setattr(SlotExport, "_on_timers_changed", lambda self, rows: None)
 
 
 @mutation(
@@ -201,7 +201,7 @@ def _moved_timer_lost(patch: Patch) -> None:
     suites=MOVES,
 )
 def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
-    patch.setattr(Applier, "left_at", lambda self, number: 0)
+    patch.setattr(Applier, "required_map_version", lambda self, number: 0)
 
 
 @mutation(

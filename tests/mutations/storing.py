@@ -12,7 +12,7 @@ from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.raftgroup.types import Entry, Index, Membership, Term
 from quorate.shards.engine.snapshots.receiving import IncomingSnapshot
 from quorate.shards.engine.snapshots.sending import OutgoingSnapshot
-from quorate.shards.replica.group.applying import Applying, StateSink
+from quorate.shards.replica.group.applying import ApplyPipeline, StateSink
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.batch import STATE_RANGE, RocksBatch
@@ -35,10 +35,10 @@ def _send(patch: Patch, changed: Callable[[bytes, bytes], bytes | None]) -> None
 
     def careless(self: OutgoingSnapshot, *arguments: Any, **options: Any) -> None:
         begin(self, *arguments, **options)
-        rows = self._walk
+        rows = self._row_iterator
         if rows is not None:
             made = ((key, changed(key, row)) for key, row in rows)
-            self._walk = ((key, row) for key, row in made if row is not None)
+            self._row_iterator = ((key, row) for key, row in made if row is not None)
 
     patch.setattr(OutgoingSnapshot, "__init__", careless)
 
@@ -77,14 +77,14 @@ def _answers_not_in_snapshots(patch: Patch) -> None:
     suites=SNAPSHOTS,
 )
 def _snapshot_lacks_a_row(patch: Patch) -> None:
-    make = OutgoingSnapshot._make
+    make = OutgoingSnapshot._encode_next_part
 
     def careless(self: OutgoingSnapshot, part_bytes: int) -> bytes:
-        if self._rows and self._walk is not None:
-            next(self._walk, None)
+        if self._rows and self._row_iterator is not None:
+            next(self._row_iterator, None)
         return make(self, part_bytes)
 
-    patch.setattr(OutgoingSnapshot, "_make", careless)
+    patch.setattr(OutgoingSnapshot, "_encode_next_part", careless)
 
 
 class _WithoutSessions:
@@ -201,7 +201,7 @@ def _log_kept_beyond_a_snapshot(patch: Patch) -> None:
     suites=SNAPSHOTS,
 )
 def _log_cut_beyond_what_is_written(patch: Patch) -> None:
-    patch.setattr(Applying, "flushed_index", property(lambda self: self.applied))
+    patch.setattr(ApplyPipeline, "flushed_index", property(lambda self: self.applied))
     flush = GroupDriver.flush
     patch.setattr(GroupDriver, "flush", lambda self, batch: flush(self, batch) if self.leads else None)
 
@@ -213,17 +213,17 @@ def _log_cut_beyond_what_is_written(patch: Patch) -> None:
     suites=STORE,
 )
 def _applied_index_apart_from_its_data(patch: Patch) -> None:
-    rows_at: dict[int, tuple[Applying, Index]] = {}
+    rows_at: dict[int, tuple[ApplyPipeline, Index]] = {}
 
-    def apart(self: Applying, batch: Batch, membership: Membership) -> None:
+    def apart(self: ApplyPipeline, batch: Batch, membership: Membership) -> None:
         if self.opened is not None:
             self.opened.flush(StateSink(batch, self._group, self._epoch))
-        _, behind = rows_at.get(id(self), (self, self._flushed))
-        batch.applied(self._group, behind, membership)
-        self._flushed = behind
+        _, behind = rows_at.get(id(self), (self, self._flushed_index))
+        batch.set_applied(self._group, behind, membership)
+        self._flushed_index = behind
         rows_at[id(self)] = (self, self.applied)
 
-    patch.setattr(Applying, "flush", apart)
+    patch.setattr(ApplyPipeline, "flush", apart)
 
 
 @mutation(

@@ -16,13 +16,13 @@ SUITES = ("takeovers",)
     suites=SUITES,
 )
 def _takeover_unfenced(patch: Patch) -> None:
-    of_client = SessionTable.of_client
+    of_client = SessionTable.find_for_client
 
     def of_any_generation(self: SessionTable, slot: int, session_id: bytes, number: int) -> Session | None:
-        latest = max([session_id, *[session.id for session in self.of_family(session_id)]])
+        latest = max([session_id, *[session.id for session in self.find_by_family(session_id)]])
         return of_client(self, slot, latest, number)
 
-    patch.setattr(SessionTable, "of_client", of_any_generation)
+    patch.setattr(SessionTable, "find_for_client", of_any_generation)
 
 
 @mutation(

@@ -58,10 +58,10 @@ def test_a_mutation_changes_what_is_there_and_is_taken_back(name: str) -> None:
 def test_a_mutation_ends_with_its_context() -> None:
     from quorate.raftgroup import election
 
-    before = election._up_to_date
+    before = election._check_log_up_to_date
     with planted("votes-for-shorter-logs"):
-        assert election._up_to_date is not before
-    assert election._up_to_date is before
+        assert election._check_log_up_to_date is not before
+    assert election._check_log_up_to_date is before
 
 
 def test_mutations_name_existing_suites() -> None:

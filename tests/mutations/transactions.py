@@ -26,7 +26,7 @@ ALL_OR_NONE = "all steps take effect, or none"
 
 def _keep(patch: Patch, name: str) -> None:
     """Lets a list of the context outlive a failed transaction."""
-    run, call = Transactions.run, Transactions._call
+    run, call = Transactions.run, Transactions._run_step
     kept: list[Any] = []
 
     def noting(self: Transactions, context: HostContext, *rest: Any) -> Result:
@@ -41,7 +41,7 @@ def _keep(patch: Patch, name: str) -> None:
             getattr(context, name).extend(kept)
         return code, result
 
-    patch.setattr(Transactions, "_call", noting)
+    patch.setattr(Transactions, "_run_step", noting)
     patch.setattr(Transactions, "run", leaking)
 
 
@@ -75,7 +75,7 @@ def _takes_effect_again(patch: Patch) -> None:
     apply = Commands.apply
 
     def again(self: Commands, command: Command) -> bytes | None:
-        session = self._sessions.of_client(command.slot, command.session_id, command.number)
+        session = self._sessions.find_for_client(command.slot, command.session_id, command.number)
         dedup = None if session is None else session.dedups.get(command.slot)
         is_repeated = dedup is not None and command.sequence <= dedup.last
         if is_repeated and command.type == Type.CATALOG and command.op == CatalogOp.TRANSACT:
@@ -114,14 +114,14 @@ def _sends_events(patch: Patch) -> None:
     suites=SUITES,
 )
 def _unmet_condition(patch: Patch) -> None:
-    call = Transactions._call
+    call = Transactions._run_step
 
     def blind(self: Transactions, context: HostContext, slot: int, part: Part, *rest: Any) -> Result:
         code, result = call(self, context, slot, part, *rest)
         is_missed = code == Code.CONDITION and part.type == MapMachine.TYPE and part.kind != PartKind.QUERY
         return Code.OK if is_missed else code, result
 
-    patch.setattr(Transactions, "_call", blind)
+    patch.setattr(Transactions, "_run_step", blind)
 
 
 @mutation(
@@ -131,7 +131,7 @@ def _unmet_condition(patch: Patch) -> None:
     suites=SUITES,
 )
 def _reads_the_former_state(patch: Patch) -> None:
-    run, call = Transactions.run, Transactions._call
+    run, call = Transactions.run, Transactions._run_step
     former: dict[int, Result] = {}
 
     def reading_first(
@@ -149,7 +149,7 @@ def _reads_the_former_state(patch: Patch) -> None:
         return former.get(len(before)) or call(self, context, slot, part, before, later)
 
     patch.setattr(Transactions, "run", reading_first)
-    patch.setattr(Transactions, "_call", stale)
+    patch.setattr(Transactions, "_run_step", stale)
 
 
 @mutation(
@@ -159,13 +159,13 @@ def _reads_the_former_state(patch: Patch) -> None:
     suites=SUITES,
 )
 def _revisions_of_their_own(patch: Patch) -> None:
-    call = Transactions._call
+    call = Transactions._run_step
 
     def later(self: Transactions, context: HostContext, slot: int, part: Part, *others: list[Part]) -> Result:
         context.revision = Revision(context.revision + bool(others[0]))
         return call(self, context, slot, part, *others)
 
-    patch.setattr(Transactions, "_call", later)
+    patch.setattr(Transactions, "_run_step", later)
 
 
 @mutation(
@@ -190,7 +190,7 @@ def _names_lie_apart(patch: Patch) -> None:
     suites=("fencing",),
 )
 def _lost_grant_passes(patch: Patch) -> None:
-    call = Transactions._call
+    call = Transactions._run_step
 
     def blind(self: Transactions, context: HostContext, slot: int, part: Part, *rest: Any) -> Result:
         code, result = call(self, context, slot, part, *rest)
@@ -198,4 +198,4 @@ def _lost_grant_passes(patch: Patch) -> None:
         is_lost = code == Code.CONDITION and operation is not None and operation.name == "CHECK"
         return Code.OK if is_lost else code, result
 
-    patch.setattr(Transactions, "_call", blind)
+    patch.setattr(Transactions, "_run_step", blind)

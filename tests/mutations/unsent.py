@@ -28,7 +28,7 @@ def _unsent_only_in_memory(patch: Patch) -> None:
     "retry-keeps-the-mark", "An element that a retry has fetched stays marked.", rule=RULE, suites=SUITES
 )
 def _retry_keeps_the_mark(patch: Patch) -> None:
-    not_next = Commands._not_next
+    not_next = Commands._answer_out_of_sequence
 
     def keeping(
         self: Commands, dedup: DeduplicationTable, sequence: int, retry: Command | CommandBatch
@@ -39,7 +39,7 @@ def _retry_keeps_the_mark(patch: Patch) -> None:
             self._unsent.apply(Unsent(retry.slot, retry.epoch, dedup.session, [sequence]))
         return answer
 
-    patch.setattr(Commands, "_not_next", keeping)
+    patch.setattr(Commands, "_answer_out_of_sequence", keeping)
 
 
 @mutation(

@@ -20,7 +20,7 @@ import quorate
 import quorate.blocking
 import quorate.testing
 from quorate.ops.generators.model import is_private
-from quorate.primitives.public import home
+from quorate.primitives.public import defining_module_of
 from tests.helpers.devprocess import ROOT
 
 USES = Path(__file__).with_name("uses")
@@ -73,7 +73,9 @@ def public(module: ModuleType) -> Iterator[tuple[str, Any]]:
             yield name, thing
         elif inspect.isclass(thing):
             for base in thing.__mro__:
-                for method, found in vars(base).items() if home(base).startswith("quorate.") else ():
+                for method, found in (
+                    vars(base).items() if defining_module_of(base).startswith("quorate.") else ()
+                ):
                     is_shown = not method.startswith("_") and not is_private(found.__doc__)
                     if is_shown and inspect.isroutine(found):
                         yield f"{base.__name__}.{method}", found

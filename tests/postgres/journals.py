@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg
 
 from quorate.shards.storage.database.connection import DatabaseConnection
-from quorate.shards.storage.database.journal import Record, finish
+from quorate.shards.storage.database.journal import Record, run_blocking
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import new_schema
 from tests.helpers.waiting import GUARD_S
@@ -28,13 +28,13 @@ class Pen:
         self.last = Record(1, FOUNDER, CLUSTER, 1, 1)
 
     def look(self, *arguments):
-        state = finish(self.journal.look(*arguments))
+        state = run_blocking(self.journal.look(*arguments))
         self.last = state.head
         return state
 
     def append(self, body=b"x", *, base=None, turns=False):
         record = Record(self.last.seq + 1, self.id, CLUSTER, base or self.last.base, 1, body, turns)
-        finish(self.journal.append(record, self.last.writer, 1))
+        run_blocking(self.journal.append(record, self.last.writer, 1))
         self.last = record
         return record.seq
 
@@ -45,7 +45,7 @@ class Pen:
         return began
 
     def records(self):
-        return finish(self.journal.since(0))
+        return run_blocking(self.journal.read_since(0))
 
     def seqs(self):
         return [record.seq for record in self.records()]
@@ -62,7 +62,7 @@ class Journals(contextlib.ExitStack):
         self.server = server
         self.schema = new_schema()
         founder = self.pen()
-        finish(founder.journal.create(founder.last._replace(body=b"first")))
+        run_blocking(founder.journal.create(founder.last._replace(body=b"first")))
         founder.journal.connection.disconnect()
 
     def pen(self, url=None, patience_s=GUARD_S):

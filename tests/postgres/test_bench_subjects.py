@@ -10,7 +10,7 @@ import pytest
 
 from quorate.bench.load.peers import postgres_subjects
 from quorate.bench.load.peers.postgres_subjects import CALLERS_MAX, ON_POSTGRES, POSTGRES_WORKLOADS
-from quorate.bench.load.runs.results import Load, Shape, read
+from quorate.bench.load.runs.results import Load, Shape, read_run
 from quorate.bench.verify.postgres.server import VARIABLE
 from tests.helpers.devprocess import environment, quorate
 from tests.helpers.waiting import GUARD_S
@@ -22,7 +22,7 @@ QUORATE_POSTGRES, POSTGRES = ON_POSTGRES
 @pytest.fixture
 def data():
     """A directory that PostgreSQL's user may enter, unlike those of pytest."""
-    if reason := POSTGRES.missing():
+    if reason := POSTGRES.why_unavailable():
         pytest.skip(reason)
     with tempfile.TemporaryDirectory() as name:
         os.chmod(name, 0o755)
@@ -47,7 +47,7 @@ def bench(data, *options):
     )
     assert done.returncode == 0, done.stderr
     assert list(data.iterdir()) == [file], "clusters leave nothing behind"
-    return read(file)
+    return read_run(file)
 
 
 def test_one_run_compares_both_with_a_single_node(data):
@@ -106,9 +106,9 @@ def test_a_directory_that_postgresql_may_not_enter_is_named(data):
 @pytest.mark.parametrize("subject", ON_POSTGRES, ids=lambda subject: subject.name)
 def test_what_is_missing_is_named_with_the_remedy(subject, tmp_path, monkeypatch):
     monkeypatch.setenv(VARIABLE, str(tmp_path))
-    assert f"has no initdb: set {VARIABLE}" in subject.missing()
+    assert f"has no initdb: set {VARIABLE}" in subject.why_unavailable()
     (tmp_path / "initdb").touch()
     monkeypatch.setattr(postgres_subjects, "find_spec", lambda name: None)
-    assert "psycopg is not installed: install Quorate again" in subject.missing()
+    assert "psycopg is not installed: install Quorate again" in subject.why_unavailable()
     monkeypatch.setattr(postgres_subjects, "programs", lambda: None)
-    assert "apt-get install postgresql" in subject.missing()
+    assert "apt-get install postgresql" in subject.why_unavailable()

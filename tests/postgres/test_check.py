@@ -12,9 +12,9 @@ import pytest
 from quorate.bench.verify.postgres.server import OWNER, PASSWORD, url_of
 from quorate.ops.cli import app
 from quorate.ops.nodes import database_trial
-from quorate.ops.nodes.database_fitness import Commits, Database, Receiver, judge
+from quorate.ops.nodes.database_fitness import Commits, Database, Receiver, rate_database
 from quorate.shards.storage.database.connection import DatabaseConnection
-from quorate.shards.storage.database.journal import Record, finish
+from quorate.shards.storage.database.journal import Record, run_blocking
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import environment, free_port, program
@@ -33,7 +33,7 @@ QUICK = Commits(small_ms=[1.0] * 200, large_ms=[10.0] * 32)
 GOOD = Database(
     settings=SETTINGS, receivers=[Receiver("a")], round_trips_ms=[0.2] * 9, commits=QUICK, has_schema=True
 )
-SCRATCH = f"SELECT count(*) FROM pg_namespace WHERE nspname LIKE '{database_trial.PREFIX}%'"
+SCRATCH = f"SELECT count(*) FROM pg_namespace WHERE nspname LIKE '{database_trial.SCRATCH_SCHEMA_PREFIX}%'"
 LOSSLESS = "lossless failover"
 
 
@@ -42,7 +42,7 @@ def with_settings(**settings):
 
 
 def test_a_good_database_is_fit_without_remarks():
-    assert {(one.verdict, one.reason) for one in judge(GOOD, 2.0)} == {("fit", "")}
+    assert {(one.verdict, one.reason) for one in rate_database(GOOD, 2.0)} == {("fit", "")}
 
 
 @pytest.mark.parametrize(
@@ -67,14 +67,14 @@ def test_a_good_database_is_fit_without_remarks():
     ],
 )
 def test_each_weakness_is_named_with_its_reason(measured, verdicts):
-    found = [one for one in judge(replace(GOOD, **measured), 2.0) if one.verdict != "fit"]
+    found = [one for one in rate_database(replace(GOOD, **measured), 2.0) if one.verdict != "fit"]
     assert {one.check: one.verdict for one in found} == verdicts
     assert all(one.reason for one in found)
 
 
 def test_a_longer_takeover_time_allows_longer_commits():
     stalling = replace(GOOD, commits=replace(QUICK, small_ms=[1.0] * 200 + [1500.0]))
-    assert {one.verdict for one in judge(stalling, 10.0)} == {"fit"}
+    assert {one.verdict for one in rate_database(stalling, 10.0)} == {"fit"}
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_a_longer_takeover_time_allows_longer_commits():
 def test_lossless_is_justified_only_if_every_replica_confirms_every_commit(setting, receivers, replication):
     rows = [Receiver(one) if isinstance(one, str) else one for one in receivers]
     measured = replace(GOOD, receivers=rows, **with_settings(synchronous_standby_names=setting))
-    found = {one.check: one.found for one in judge(measured, 2.0)}
+    found = {one.check: one.found for one in rate_database(measured, 2.0)}
     assert found["replication"] == replication
     assert found[LOSSLESS].startswith("justified") == replication.startswith("synchronous")
 
@@ -152,7 +152,7 @@ def check(capsys, monkeypatch):
     """Runs a short check. Returns its findings by name."""
     for name in ("_ROUND_TRIPS_S", "_SMALL_S", "_LARGE_S"):
         monkeypatch.setattr(database_trial, name, 0.02)
-    monkeypatch.setattr(database_trial, "_PATIENCE_S", GUARD_S)
+    monkeypatch.setattr(database_trial, "_STATEMENT_TIMEOUT_S", GUARD_S)
 
     def run(url):
         code = app.run(["check", "perf", "--database", url, "-w", "json"])
@@ -184,12 +184,12 @@ def wait_for(server, names):
 @pytest.mark.cluster
 def test_a_check_measures_commits_and_leaves_the_clusters_schema_alone(server, check):
     with contextlib.closing(DatabaseConnection(server.url, GUARD_S)) as connection:
-        finish(PostgresJournal(connection, "quorate").create(Record(1, bytes(16), bytes(16), 1, 1)))
+        run_blocking(PostgresJournal(connection, "quorate").create(Record(1, bytes(16), bytes(16), 1, 1)))
     state = "SELECT nspname FROM pg_namespace ORDER BY 1; TABLE quorate.journal; TABLE quorate.processes"
     before = server.sql(state)
     found = check(server.url)
     assert server.sql(state) == before
-    assert list(found) == [one.check for one in judge(GOOD, 2.0)]
+    assert list(found) == [one.check for one in rate_database(GOOD, 2.0)]
     assert found["version"]["found"] == "PostgreSQL " + server.sql("SHOW server_version").split()[0]
     assert found["fsync"]["verdict"] == "unfit", "the servers of tests do not sync"
     assert (found["replication"]["found"], found[LOSSLESS]["found"]) == ("no replica", "not justified")
@@ -263,7 +263,7 @@ def test_asynchronous_replicas_are_told_from_synchronous_ones(check, capsys):
 @pytest.mark.long("faults")
 @pytest.mark.parametrize("lost_at", ["create", "append"])
 def test_a_commit_that_waits_for_a_missing_replica_leaves_no_schema(lost_at, check, monkeypatch):
-    monkeypatch.setattr(database_trial, "_PATIENCE_S", 3.0)
+    monkeypatch.setattr(database_trial, "_STATEMENT_TIMEOUT_S", 3.0)
     real = getattr(PostgresJournal, lost_at)
 
     def without_replica(*arguments):

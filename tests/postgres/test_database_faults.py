@@ -11,7 +11,7 @@ import pytest
 import quorate.blocking
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import url_of
-from quorate.bench.verify.postgres.site import replica_of
+from quorate.bench.verify.postgres.site import start_replica
 from tests.compat.small_client import MAP_TYPE, SmallClient
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
@@ -89,7 +89,9 @@ def a_lagging_replica(folder):
     with ExitStack() as stack:
         primary = stack.enter_context(a_server())
         link = stack.enter_context(closing(Relay(primary.port)))
-        replica = stack.enter_context(closing(replica_of(primary, free_port(1), link, is_synchronous=False)))
+        replica = stack.enter_context(
+            closing(start_replica(primary, free_port(1), link, is_synchronous=False))
+        )
 
         def lag():
             written = primary.sql("SELECT pg_current_wal_flush_lsn()")

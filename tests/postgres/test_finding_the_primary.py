@@ -11,7 +11,7 @@ import pytest
 import quorate.blocking
 from quorate.bench.verify.postgres import pooler
 from quorate.bench.verify.postgres.relay import Relay
-from quorate.bench.verify.postgres.server import OWNER, PASSWORD, unprivileged, url_of
+from quorate.bench.verify.postgres.server import OWNER, PASSWORD, unprivileged_options, url_of
 from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError, Refused
 from tests.helpers.databases import a_cluster, a_server
@@ -102,7 +102,7 @@ def test_the_addresses_of_one_name_are_compared_by_timeline(pair, monkeypatch, o
 
 
 def test_a_silent_address_does_not_count_once_its_name_has_moved(server, monkeypatch):
-    monkeypatch.setattr("quorate.shards.storage.database.primary.CONNECT_S", 10 * GUARD_S)
+    monkeypatch.setattr("quorate.shards.storage.database.primary.CONNECT_TIMEOUT_S", 10 * GUARD_S)
     answers = [socket.getaddrinfo(one, None) for one in ("127.0.0.2", "127.0.0.1")]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answers.pop(0) if answers[1:] else answers[0])
     url = server.url.replace("127.0.0.1", "db") + FOR_EVER
@@ -194,7 +194,9 @@ def test_commits_count_while_the_server_warns_of_a_wraparound(tmp_path):
         xid = 2**31 - (8 << 20)
         server.run("pg_resetwal", "-x", str(xid), "-u", "400", str(server.data))
         page = f"of={server.data}/pg_xact/{xid >> 20:04X}"
-        subprocess.run(["dd", "if=/dev/zero", page, "bs=256k", "count=1"], check=True, **unprivileged())
+        subprocess.run(
+            ["dd", "if=/dev/zero", page, "bs=256k", "count=1"], check=True, **unprivileged_options()
+        )
         server.start()
         with Journals(server) as journals:
             warned = server.said().count("must be vacuumed")

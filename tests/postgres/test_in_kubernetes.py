@@ -10,7 +10,7 @@ import pytest
 
 from quorate.ops.kubernetes.api import Api
 from quorate.ops.kubernetes.controller import Controller
-from quorate.ops.kubernetes.on_database import fault, roles
+from quorate.ops.kubernetes.on_database import find_fault, role_fields
 from quorate.router.tls.certificates import Tls
 from tests.helpers.controller_resources import condition, create, fake, resource
 from tests.helpers.fake_kubernetes import refusing
@@ -104,8 +104,8 @@ def test_ready_pods_are_not_enough_for_a_ready_cluster(report, standby, reason):
     one = {"role": "standby", "state": "standby", "silent_s": 0.5}
     processes = [{**one, "name": "shop-0"}, {**one, "name": "shop-1", **standby}]
     database = {"name": "shop-0", "problem": None, "lost_writes": None, "processes": processes, **report}
-    found = fault(database, "shop", 2)
+    found = find_fault(database, "shop", 2)
     assert (found and found.reason) == reason
     assert "db:5432" not in str(found)
-    assert "shop-0" not in roles(database)["standbys"]
-    assert ("shop-1" in roles(database)["standbys"]) is (reason != "NoStandby")
+    assert "shop-0" not in role_fields(database)["standbys"]
+    assert ("shop-1" in role_fields(database)["standbys"]) is (reason != "NoStandby")

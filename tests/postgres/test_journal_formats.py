@@ -9,7 +9,7 @@ import trio
 
 import quorate
 from quorate.shards.storage.database.connection import DatabaseConnection
-from quorate.shards.storage.database.journal import FORMAT, finish, objection
+from quorate.shards.storage.database.journal import FORMAT, find_takeover_obstacle, run_blocking
 from quorate.shards.storage.database.postgres import PostgresJournal
 from tests.compat import everything, types_of_level_3
 from tests.fixtures.make_journal import LARGE, OPTIONS
@@ -21,7 +21,7 @@ from tests.postgres.journals import dump_of
 
 def look_at(server, schema):
     with closing(DatabaseConnection(server.url, GUARD_S)) as connection:
-        return finish(PostgresJournal(connection, schema).look())
+        return run_blocking(PostgresJournal(connection, schema).look())
 
 
 async def read_everything(url):
@@ -53,7 +53,7 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
     if schema != "quorate":
         server.sql(f"ALTER SCHEMA quorate RENAME TO {schema}")
     with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema=schema) as cluster:
-        assert "restored from a dump" in objection(look_at(server, schema), is_lossless=True)
+        assert "restored from a dump" in find_takeover_obstacle(look_at(server, schema), is_lossless=True)
         recovered = command("recover", *cluster.place, "--lock-wait=0", "--yes")
         assert recovered.returncode == 0, recovered.stderr
         assert number > 1 or "also raises the cluster from level" in recovered.stderr

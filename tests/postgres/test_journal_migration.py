@@ -12,7 +12,7 @@ from quorate.bench.verify.postgres.neighbours import Neighbours
 from quorate.bench.verify.postgres.server import OWNER, PASSWORD
 from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.primitives.levels import LEVEL
-from quorate.shards.storage.database.journal import FORMAT, JournalError, Refused, Report, finish
+from quorate.shards.storage.database.journal import FORMAT, JournalError, Refused, Report, run_blocking
 from tests.compat.former import ON_DATABASE, take_former_release
 from tests.fixtures.make_journal import OPTIONS
 from tests.helpers.chance import SEED
@@ -57,9 +57,9 @@ def test_the_conversion_keeps_all_records_from_the_last_whole_copy_on(former, in
     base = pen.copy()
     for turns in [False, *[True, False] * interrupted]:
         pen.append(chance.randbytes(10_000), turns=turns)
-    before = finish(follower.journal.since(base))
+    before = run_blocking(follower.journal.read_since(base))
     assert pen.journal.migrate()
-    assert finish(follower.journal.since(base)) == before
+    assert run_blocking(follower.journal.read_since(base)) == before
     state = follower.look()
     assert (state.format, state.is_copy, state.head.seq) == (FORMAT, False, pen.last.seq)
     *_, kept, last = (pen.copy() for _ in range(2))

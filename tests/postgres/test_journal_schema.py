@@ -8,7 +8,7 @@ import pytest
 
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import url_of
-from quorate.shards.storage.database.journal import Incompatible, JournalError, Report, finish
+from quorate.shards.storage.database.journal import Incompatible, JournalError, Report, run_blocking
 from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import CLUSTER, WAITING, Journals
@@ -31,7 +31,7 @@ def test_a_record_enters_only_behind_the_expected_one(journals):
         with pytest.raises(JournalError, match="does not end with the record"):
             other.append()
     with pytest.raises(JournalError, match="has failed over"):
-        finish(pen.journal.append(head._replace(seq=3), pen.id, 2))
+        run_blocking(pen.journal.append(head._replace(seq=3), pen.id, 2))
     assert pen.seqs() == [1, 2]
 
 
@@ -179,7 +179,7 @@ def test_a_renamed_schema_keeps_its_own_records(journals):
     former.append(b"former")
     journals.session().execute(f"ALTER SCHEMA {name} RENAME TO {name}_old")
     present = journals.pen()
-    finish(present.journal.create(present.last))
+    run_blocking(present.journal.create(present.last))
     journals.schema = f"{name}_old"
     renamed = journals.pen()
     assert renamed.look(Report(bytes(16), "p", "", "standby", "", 1, CLUSTER, 0, 0)).head.seq == 2

@@ -14,7 +14,7 @@ import pytest
 from quorate.ops.cli import app
 from quorate.shards.storage.database.connection import DatabaseConnection
 from quorate.shards.storage.database.journal import JournalError
-from quorate.shards.storage.database.url import BadUrl, parse_url, place_of
+from quorate.shards.storage.database.url import BadUrl, format_location, parse_url
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment, free_port
@@ -67,7 +67,7 @@ def test_neither_a_refusal_nor_the_name_of_the_place_has_the_password():
 
 
 def test_each_host_is_named_with_its_own_port():
-    assert place_of(parse_url("postgresql://app@a:1,b:2/app")) == "a:1,b:2/app"
+    assert format_location(parse_url("postgresql://app@a:1,b:2/app")) == "a:1,b:2/app"
 
 
 def test_no_error_of_a_server_shows_the_password(server):

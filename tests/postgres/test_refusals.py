@@ -184,7 +184,7 @@ def test_tables_of_another_program_stay_as_they_are(cluster, server):
 def test_a_later_release_is_refused_before_a_takeover(cluster, server):
     cluster.start(0)
     cluster.end(0)
-    [body] = steps.bodies_of([steps.encode(steps.Identity(bytes(16), LEVEL + 1))])
+    [body] = steps.encode_message([steps.encode(steps.Identity(bytes(16), LEVEL + 1))])
     journal = f"{cluster.schema}.journal"
     server.sql(
         f"INSERT INTO {journal} (seq, base, timeline, writer, cluster, body) SELECT seq + 1, base, "

@@ -138,7 +138,7 @@ def test_the_advice_to_delete_a_cluster_spares_the_other_tables_of_its_schema(cl
 
 @pytest.mark.long("faults")
 def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, server, tmp_path, monkeypatch):
-    backup, waits, fill = tmp_path / "backup", [], databases.fill
+    backup, waits, fill = tmp_path / "backup", [], databases.fill_store
     with quorate.testing.cluster(1) as raft, quorate.blocking.connect(raft.url, session_timeout=70) as client:
         client.lock("nightly").acquire()
         client.map("users").put("saved", 1)
@@ -153,7 +153,7 @@ def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, ser
         waits.append(seconds)
         assert server.sql(f"SELECT timeline FROM {cluster.schema}.journal ORDER BY seq DESC LIMIT 1") == "0"
 
-    monkeypatch.setattr(databases, "fill", fill_beside_a_process)
+    monkeypatch.setattr(databases, "fill_store", fill_beside_a_process)
     on_sleep(monkeypatch, sleep)
     databases.restore(backup, server.url, cluster.schema, None, lock_wait_s=None)
     with quorate.blocking.connect(cluster.url, session_timeout=80) as client:

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.events import Change, Event, change_of
-from quorate.bench.verify.checker.makers import conflict
-from quorate.bench.verify.checker.objects import place
+from quorate.bench.verify.checker.makers import find_conflict
+from quorate.bench.verify.checker.objects import call_position
 
 NEVER = 1 << 62
 
@@ -72,12 +72,12 @@ class Made:
         self.changes.append(change)
 
     def is_accused(self) -> bool:
-        placed = {(at, one.key): one for one in self.changes if (at := place(one.call)) is not None}
+        placed = {(at, one.key): one for one in self.changes if (at := call_position(one.call)) is not None}
         unplaced: dict[str, list[Change]] = {}
         for one in self.changes:
-            if place(one.call) is None:
+            if call_position(one.call) is None:
                 unplaced.setdefault(one.key, []).append(one)
-        return conflict(self.events, self.known, placed, unplaced) is not None
+        return find_conflict(self.events, self.known, placed, unplaced) is not None
 
     def has_a_choice(self) -> bool:
         """Whether each event can have a call of its own. A call of a known revision made that of it."""
@@ -87,7 +87,7 @@ class Made:
                 return True
             event = self.events[at]
             for one in left:
-                where = place(one.call)
+                where = call_position(one.call)
                 if one.key != event.key or where not in (None, event.revision):
                     continue
                 if where is None and (one.value != event.value or self._is_placed(event)):
@@ -103,7 +103,7 @@ class Made:
         return go(0, 0, self.changes)
 
     def _is_placed(self, event: Event) -> bool:
-        return any((place(one.call), one.key) == event.place for one in self.changes)
+        return any((call_position(one.call), one.key) == event.place for one in self.changes)
 
 
 @given(seed=st.integers(0, 1 << 40), spoil=st.booleans())

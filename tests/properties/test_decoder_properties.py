@@ -138,7 +138,7 @@ def test_answers_keep_every_field(answers):
 def test_a_message_between_replicas_keeps_every_field(group, first, reject, last):
     sent = Message(MessageKind.HEARTBEAT, *first, (), reject, *last)
     alone = wire.decode_raft(wire.encode_raft(group, sent)[wire.SECTION_HEADER_BYTES :])
-    for found_group, found in (alone, *wire.decode_beats(wire.encode_beat(group, sent) * 2)):
+    for found_group, found in (alone, *wire.decode_heartbeats(wire.encode_heartbeat(group, sent) * 2)):
         assert found_group == group
         assert all(getattr(found, name) == getattr(sent, name) for name in MESSAGE_FIELDS)
 

@@ -20,7 +20,7 @@ from quorate.raftgroup.types import (
     MessageKind,
     Role,
 )
-from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
+from quorate.shards.engine.jobs.member_steps import matches_placement, next_membership
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT, open_replica
 from quorate.shards.replica.system.state import PlacedReplica
 from tests.helpers.chance import TIMES
@@ -115,7 +115,7 @@ class Node:
             place = entry.term, entry.index - self.no_ops[entry.term]
             assert self.proposed.pop(place) == entry.data
             assert not any(other[0] == entry.term and other < place for other in self.proposed)
-        replica.applied_to(entry.index)
+        replica.on_applied(entry.index)
         if entry.kind == EntryKind.MEMBERSHIP:
             replica.set_membership(decode_membership(entry.data))
 
@@ -126,7 +126,7 @@ class Node:
             if replica is self.replica:
                 self.world.wire += messages
                 for notice in notices:
-                    replica.synced(*notice)
+                    replica.on_synced(*notice)
 
     def propose(self):
         self.world.proposals += 1
@@ -150,7 +150,7 @@ class Node:
         up = [one for one in world.voters if one == self.id or replica.is_up_to_date(one, 5)]
         if replica.membership.outgoing:
             replica.propose(encode_membership(leave_joint(replica.membership)), EntryKind.MEMBERSHIP)
-        elif is_as_placed(replica.membership, placed):
+        elif matches_placement(replica.membership, placed):
             if replica.spread_membership():
                 world.nodes = {voter: world.nodes[voter] for voter in world.voters}
         elif wanted := next_membership(replica.membership, placed, up):
@@ -209,7 +209,7 @@ class World:
             (0.048, node.lead),
             (0.003, node.crash),
             (0.003, self.replace),
-            (0.002, lambda: node.replica.unreachable(other)),
+            (0.002, lambda: node.replica.on_unreachable(other)),
             (0.002, lambda: node.replica.transfer(other)),
             (0.002, lambda: node.replica.campaign(force=True)),
         ):

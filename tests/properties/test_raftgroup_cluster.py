@@ -113,7 +113,7 @@ class Node:
         if ready.committed:
             self.world.check_committed(self.applied, ready.committed)
             self.applied = ready.committed[-1].index
-            replica.applied_to(self.applied)
+            replica.on_applied(self.applied)
             if replica.role == Role.LEADER:
                 self.world.acknowledged = max(self.world.acknowledged, self.applied)
         for context, index in ready.reads:
@@ -130,7 +130,7 @@ class Node:
         self.durable = (log, hard)
         self.world.wire += messages
         if last is not None:
-            self.replica.synced(last.term, last.index)
+            self.replica.on_synced(last.term, last.index)
 
 
 class World:
@@ -237,9 +237,9 @@ class World:
         other = self.random.choice(list(self.nodes))
         choice = self.random.randrange(5)
         if choice == 0:
-            replica.leader_down()
+            replica.on_leader_down()
         elif choice == 1:
-            replica.unreachable(other)
+            replica.on_unreachable(other)
         elif choice == 2:
             replica.transfer(other)
         else:

@@ -8,10 +8,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from quorate.raftgroup.log import ENTRY_BYTES, Log
+from quorate.raftgroup.log import ENTRY_OVERHEAD_BYTES, Log
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 
-TAIL_BYTES = 6 * ENTRY_BYTES
+TAIL_BYTES = 6 * ENTRY_OVERHEAD_BYTES
 
 
 class Stored:
@@ -40,7 +40,7 @@ class Stored:
 
     def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
         assert self.base < low < high_exclusive <= len(self.shown) + 1
-        count = max(1, bytes_max // ENTRY_BYTES)
+        count = max(1, bytes_max // ENTRY_OVERHEAD_BYTES)
         return self.shown[low - 1 : high_exclusive - 1][:count]
 
 
@@ -103,7 +103,7 @@ class LogMachine(RuleBasedStateMachine):
     def slice(self, data: st.DataObject, count: int) -> None:
         low = data.draw(st.integers(self.store.base + 1, len(self.model)))
         high = data.draw(st.integers(low + 1, len(self.model) + 1))
-        found = list(self.log.slice(Index(low), Index(high), count * ENTRY_BYTES))
+        found = list(self.log.slice(Index(low), Index(high), count * ENTRY_OVERHEAD_BYTES))
         assert 1 <= len(found) <= count
         assert found == self.model[low - 1 : low - 1 + len(found)]
         assert low + len(found) <= high
@@ -114,7 +114,9 @@ class LogMachine(RuleBasedStateMachine):
         floor = data.draw(st.integers(self.store.base, index))
         term = data.draw(st.integers(0, self.term))
         fitting = [at for at in range(floor + 1, index + 1) if self.model[at - 1].term <= term]
-        assert self.log.last_not_above(Term(term), Index(index), Index(floor)) == max(fitting, default=floor)
+        assert self.log.find_last_with_term_at_most(Term(term), Index(index), Index(floor)) == max(
+            fitting, default=floor
+        )
 
     @invariant()
     def terms_are_those_of_the_model(self) -> None:
@@ -132,7 +134,7 @@ class LogMachine(RuleBasedStateMachine):
             unwritten = self.log.last + 1 - self.log.unwritten
             self.log.trim(TAIL_BYTES // 2, self.log.last)
             kept = self.log.last + 1 - self.log.offset
-            assert kept * ENTRY_BYTES <= max(TAIL_BYTES // 2, unwritten * ENTRY_BYTES)
+            assert kept * ENTRY_OVERHEAD_BYTES <= max(TAIL_BYTES // 2, unwritten * ENTRY_OVERHEAD_BYTES)
 
 
 TestLog = LogMachine.TestCase

@@ -18,12 +18,12 @@ from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
 from quorate.primitives.wire.records import (
     Answer,
     Command,
-    command_head,
     decode_answer,
     encode_answer,
     encode_batch_answer,
     encode_batch_ok,
     encode_command,
+    encode_command_head,
 )
 from quorate.router.ring import rebalance
 from quorate.router.session.calls import Call, CallKind, CallQueue
@@ -169,7 +169,7 @@ def test_a_call_encodes_its_command(command: Command) -> None:
     call = Call(CallKind.COMMAND, command.type, command.op, pack(command.args), command.body)
     call.slot, call.primitive, call.partition = command.slot, command.primitive, command.partition
     call.sequence = command.sequence
-    head = command_head(command.session_id, command.number, command.slot, command.epoch)
+    head = encode_command_head(command.session_id, command.number, command.slot, command.epoch)
     record = call.command_record(head, command.acknowledged, command.exceptions)
     assert record == encode_command(command)
 
@@ -228,7 +228,7 @@ def test_a_pipeline_acknowledges_only_answered_commands(steps: list[tuple[bool, 
         top = call.sequence
         if settled in open_calls:
             pipeline.settle(open_calls.pop(settled))
-        floor, exceptions = pipeline.acknowledgement()
+        floor, exceptions = pipeline.build_acknowledgement()
         assert 0 <= floor <= top
         assert list(exceptions) == sorted(set(exceptions))
         acknowledged = set(range(1, floor + 1)) - set(exceptions)

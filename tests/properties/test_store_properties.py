@@ -123,7 +123,7 @@ class StoreModel(RuleBasedStateMachine):
     def sync(self) -> None:
         self.store.sync()
         self.synced = self.store.last_round
-        self.store.synced(self.synced)
+        self.store.on_synced(self.synced)
 
     @precondition(lambda self: len(self.snapshots) < 3)
     @rule(group=st.sampled_from(GROUPS))
@@ -212,7 +212,7 @@ def written(path: Path) -> None:
         assert store.write(batch)
         if number <= SYNCED:
             store.sync()
-            store.synced(number)
+            store.on_synced(number)
     store.sync()  # The last rounds are in the file, but were not acknowledged.
     shutil.copytree(path.with_name("origin"), path)
     store.close()

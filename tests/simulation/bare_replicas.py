@@ -78,7 +78,7 @@ class BareHost:
             world.config,
             world.seed.stream(f"replica/{node}/{boot}"),
         )
-        world.checks.started(self.replica.id)
+        world.checks.on_started(self.replica.id)
         self._held: list[tuple[int, list[Message]]] = []
         """Messages that wait for the sync of their round."""
         self._notices: list[tuple[int, Term, Index]] = []
@@ -97,7 +97,7 @@ class BareHost:
         """A connection to a peer stands."""
 
     def peer_down(self, node: NodeId) -> None:
-        self.replica.unreachable(ReplicaId(node))
+        self.replica.on_unreachable(ReplicaId(node))
         self.wake()
 
     def receive(self, node: NodeId, sections: Sequence[Message]) -> None:
@@ -196,12 +196,12 @@ class BareHost:
         if self.replica.applied - self.flushed >= FLUSH_ENTRIES:
             self.flushed = self.replica.applied
             batch.put_state(GROUP, EPOCH, ROW, self.digest.to_bytes(16, "big"))
-            batch.applied(GROUP, self.flushed, self.world.membership)
+            batch.set_applied(GROUP, self.flushed, self.world.membership)
         written = not batch.is_empty
 
         def then() -> None:
             if entries:
-                self.world.checks.wrote(self.log, entries)
+                self.world.checks.check_written(self.log, entries)
             round_number = self.store.last_round
             if later:
                 self._held.append((round_number, later))
@@ -224,13 +224,13 @@ class BareHost:
             frames.setdefault(message.receiver, []).append(message)
         for receiver, frame in frames.items():
             if not self.world.network.send(self, NodeId(receiver), frame):
-                self.replica.unreachable(receiver)
+                self.replica.on_unreachable(receiver)
 
     def _synced(self, round_number: int) -> None:
-        self.store.synced(round_number)
+        self.store.on_synced(round_number)
         while self._notices and self._notices[0][0] <= round_number:
             _, term, index = self._notices.pop(0)
-            self.replica.synced(term, index)
+            self.replica.on_synced(term, index)
         while self._held and self._held[0][0] <= round_number:
             self._send(self._held.pop(0)[1])
         self.wake()
@@ -254,8 +254,8 @@ class BareHost:
             if entry.kind == EntryKind.NORMAL:
                 self._check_order(entry)
                 self.digest = self.world.chain(self.digest, entry)
-        self.replica.applied_to(committed[-1].index)
-        self.world.checks.flushed(committed[-1].index, self.digest)
+        self.replica.on_applied(committed[-1].index)
+        self.world.checks.check_state_hash(committed[-1].index, self.digest)
         if self.replica.role == Role.LEADER:
             self.world.acknowledged = max(self.world.acknowledged, committed[-1].index)
         self.wake()
@@ -314,7 +314,7 @@ class BareWorld(Hosts[Message, BareHost]):
     def check(self, host: BareHost) -> None:
         """Checks the invariants after a step of ``host``."""
         replica = host.replica
-        self.checks.observed(replica, host.log, settled=host.store.settled)
+        self.checks.check_replica(replica, host.log, settled=host.store.settled)
         self.trace(
             f"n{host.node}",
             f"role {replica.role} term {replica.term} last {replica.last_index} commit {replica.commit}"

@@ -171,7 +171,7 @@ class Program:
         if client is not self.client:
             return  # No ticket names it, so the takeover must release it.
         assert held._ref.last is not None
-        ref = held._ref.fixed(held._ref.last)
+        ref = held._ref.bind_to(held._ref.last)
         op, args = (TaskOp.RELEASE, [held.id]) if isinstance(held, Task) else (LockOp.RELEASE, [])
         self.holds[name] = Hold(ref, op, (ref.primitive, (*args, held.token)), held._lease, held)
         self._world.counts["grants"] += 1
@@ -184,7 +184,7 @@ class Program:
         call = client.core.catalog.probe(client.now_ms(), hold.key[0].slot)
         call.token = Future()
         with suppress(QuorateError):
-            await SimPort(client)._outcome(call, call.token)
+            await SimPort(client)._wait_for_call(call, call.token)
         if client is not self.client:
             return
         adopted = takeover.adopted.get(hold.key)
@@ -237,11 +237,11 @@ class ContinuingWorld(World):
 
     def connect(self, session_id: bytes) -> SimClient:
         """Starts a client that knows all nodes."""
-        self._made += 1
-        if self._made % PLAIN_CLIENTS == 0:  # A node's client knows all features of the protocol.
-            self._made += 1
+        self._client_count += 1
+        if self._client_count % PLAIN_CLIENTS == 0:  # A node's client knows all features of the protocol.
+            self._client_count += 1
         client = SimClient(
-            number=self._made,
+            number=self._client_count,
             heap=self.heap,
             trace=self.trace,
             seed=SeedWithId(self.seed.number, session_id),
@@ -255,7 +255,7 @@ class ContinuingWorld(World):
         return client
 
     def _new_client(self) -> SimClient:
-        client = self.connect(make_session_id(self._made.to_bytes(SECRET_BYTES, "big"), 1))
+        client = self.connect(make_session_id(self._client_count.to_bytes(SECRET_BYTES, "big"), 1))
         client.core.take_over(client.now_ms(), set())
         return client
 
@@ -292,7 +292,7 @@ class MovingWorld(ContinuingWorld):
         return client
 
     def _new_client(self) -> SimClient:
-        return self.connect(self._made.to_bytes(16, "big"))
+        return self.connect(self._client_count.to_bytes(16, "big"))
 
     def _burst(self, clients: int, length_ms: int) -> None:
         """Adds no callers: only programs call."""
@@ -329,7 +329,9 @@ class MovingWorld(ContinuingWorld):
     def _finish(self, deadline: int) -> None:
         client = self._new_client()
         self.start(client, self._judge(client))
-        self._demand("each grant that no program claims is released", deadline, lambda: self._open == 0)
+        self._require_by_deadline(
+            "each grant that no program claims is released", deadline, lambda: self._running_callers == 0
+        )
         if isinstance(self.cluster, Cluster):
             self.counts["moves"] = sum(kind in MOVES for kind in self.cluster.operator.done)
             self.counts["snapshots"] = self.cluster.installed

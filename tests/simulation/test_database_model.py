@@ -9,7 +9,7 @@ import pytest
 
 from quorate.bench.verify.world.clock import Heap
 from quorate.bench.verify.world.database.server import Server
-from quorate.shards.storage.database.journal import JournalError, Record, Report, finish
+from quorate.shards.storage.database.journal import JournalError, Record, Report, run_blocking
 from tests.helpers.chance import SEED
 from tests.helpers.databases import a_server
 from tests.helpers.waiting import GUARD_S
@@ -39,7 +39,7 @@ def test_the_model_takes_keeps_and_frees_the_same_records_as_postgres():
     with a_server() as server, closing(DatabaseConnection(server.url, GUARD_S)) as connection:
         real = PostgresJournal(connection, "model")
         first = Record(1, random.randbytes(16), CLUSTER, 1, 1, b"a")
-        finish(real.create(first))
+        run_blocking(real.create(first))
         model.create(first)
         for _ in range(400):
             head, turns = model.head, random.random() < 0.2
@@ -54,13 +54,13 @@ def test_the_model_takes_keeps_and_frees_the_same_records_as_postgres():
             )
             given = record, random.choice((*[head.writer] * 20, CLUSTER)), random.choice((*[1] * 20, 2))
             taken = is_taken(lambda given=given: model.append(*given))
-            assert is_taken(lambda given=given: finish(real.append(*given))) == taken
+            assert is_taken(lambda given=given: run_blocking(real.append(*given))) == taken
             refused += not taken
             began = record.seq if taken and turns else began
             for seq in (0, random.randint(head.base - 1, head.seq + 2)):
-                assert finish(real.since(seq)) == model.since(seq)
+                assert run_blocking(real.read_since(seq)) == model.since(seq)
             number, gone = (bytes([random.randrange(4)]) * 16 for _ in range(2))
             told = Report(number, number.hex(), "a:1", "standby", "", 1, CLUSTER, head.seq, head.base), [gone]
-            assert without_times(finish(real.look(*told))) == without_times(model.look(*told))
+            assert without_times(run_blocking(real.look(*told))) == without_times(model.look(*told))
     assert refused > 10
     assert model.since(0)[0].seq > 200

@@ -43,8 +43,8 @@ class Stage:
         self.server, self.cuts = self.cluster.server, self.cluster.conditions.cuts
         self.first, self.second = self.cluster.nodes
         self._listeners, self._clients = {}, 0
-        self.cluster.started = lambda node: self._listeners.update({node: self.cluster.listener(node)})
-        self.cluster.stopped = lambda node: self._listeners.pop(node).close()
+        self.cluster.on_started = lambda node: self._listeners.update({node: self.cluster.listener(node)})
+        self.cluster.on_stopped = lambda node: self._listeners.pop(node).close()
         self.cluster.restart(self.first)
         assert self.call(self.client(self.first).counter("count").add(1)) == 1
         self.cluster.restart(self.second)
@@ -337,7 +337,7 @@ def test_of_two_servers_on_one_timeline_the_writer_lets_standbys_take_over_only_
     server.append = appending
     stage.until(lambda: server.head.timeline == 2)
     present = server.rows
-    server.former.append(present)
+    server.old_histories.append(present)
     stage.cluster.conditions.stalls, server.rows, server.append = 0, other, append
     stage.run(2 * TAKEOVER_MS)
     assert server.head.timeline == 1

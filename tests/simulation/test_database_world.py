@@ -81,7 +81,7 @@ def test_seeds_draw_every_fault_of_a_database():
 
 def test_traces_and_seed_files_of_raft_name_no_backend():
     assert "backend" not in f"{Setting()} {Setting().as_plain()}"
-    assert Setting.of_plain(PLAIN.as_plain()) == PLAIN
+    assert Setting.from_plain(PLAIN.as_plain()) == PLAIN
 
 
 @pytest.mark.parametrize(

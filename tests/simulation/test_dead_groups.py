@@ -252,8 +252,10 @@ def test_a_stale_replica_brings_no_deleted_primitive_back(then):
 
 @pytest.mark.interpreted
 def test_a_planted_hint_without_a_proof_is_noticed(monkeypatch):
-    end = proven_lookups.ProvenLookups._end
-    monkeypatch.setattr(proven_lookups.ProvenLookups, "_end", lambda *given, **_: end(*given, is_proven=True))
+    end = proven_lookups.ProvenLookups._end_proof
+    monkeypatch.setattr(
+        proven_lookups.ProvenLookups, "_end_proof", lambda *given, **_: end(*given, is_proven=True)
+    )
     with pytest.raises(AssertionError, match="assert not True"):
         Outage(partial(through_a_stale_replica, "deleted")).run()
 
@@ -321,13 +323,13 @@ def test_calls_for_unopened_partitions_wait_alone_and_name_the_group():
             await trio.sleep(0.7)
         assert not any(call.is_done.is_set() for call in reads + writes)
         reason = f"group {group}, which has the name of a primitive, does not answer"
-        assert reason in world.owner.driver.why_waiting()
+        assert reason in world.owner.driver.describe_wait_reason()
         await world.end()
         for call in reads + writes:
             await call.outcome()
         assert await sparse.get(unopened[0]) == 2
         await trio.sleep(5)
-        assert not world.owner.driver.why_waiting()
+        assert not world.owner.driver.describe_wait_reason()
 
     Outage(story).run()
 
@@ -389,10 +391,10 @@ def test_a_call_to_a_dead_group_waits_and_its_timeout_names_the_group():
         await counter.add(1)
         await world.begin()
         await trio.sleep(40)
-        assert not world.owner.driver.why_waiting()  # Only its session has needed the group.
+        assert not world.owner.driver.describe_wait_reason()  # Only its session has needed the group.
         with pytest.raises(trio.TooSlowError) as caught, trio.fail_after(8):
             await counter.get()
-        world.owner.driver.explain(caught.value)
+        world.owner.driver.add_outage_note(caught.value)
         assert f"no leader of group {world.dead[0]} answers" in caught.value.__notes__[0]
 
     Outage(story).run()

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.bench.verify.workloads import dice
 from quorate.bench.verify.world.run import World
-from quorate.primitives.host.effects.applying import Effects
+from quorate.primitives.host.effects.applying import EffectsApplier
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import planted
@@ -25,15 +25,15 @@ class Figures:
     def __init__(self, patch):
         self.counts = Counter()
         self._stale, self._epochs = set(), set()
-        is_stale = Effects.is_stale
+        is_stale = EffectsApplier.is_stale
 
         def noting(effects, instance, expected):
-            self._epochs.add(effects._owned[instance.key[0]])
+            self._epochs.add(effects._owned_epochs[instance.key[0]])
             if found := is_stale(effects, instance, expected):
                 self._stale.add(expected)  # Each replica finds the same.
             return found
 
-        patch.setattr(Effects, "is_stale", noting)
+        patch.setattr(EffectsApplier, "is_stale", noting)
 
     def run(self, backend, seed):
         self._stale.clear()

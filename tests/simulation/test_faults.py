@@ -16,7 +16,7 @@ from quorate.bench.verify.world.faults import KINDS
 from quorate.bench.verify.world.outcomes import play, play_many
 from quorate.bench.verify.world.run import VIOLATIONS, Setting, World, run_seed
 from quorate.bench.verify.world.seedfile import SeedFile
-from quorate.bench.verify.world.setting import WORKLOADS, repeat_command, tolerated
+from quorate.bench.verify.world.setting import WORKLOADS, filter_tolerated_faults, repeat_command
 from quorate.bench.verify.world.target import Fault
 from quorate.primitives.types.counter.handle import Counter
 from quorate.primitives.version import VERSION
@@ -47,7 +47,7 @@ def test_a_death_at_any_failpoint_loses_nothing(point: str) -> None:
         Fault(1500 + 300 * node, "failpoint", 1200, {"node": node, "point": point, "hits": 2})
         for node in (1, 2, 3)
     )
-    assert run_seed(1, PLAIN, plan=plan).cluster.failpoints.struck[point] > 0
+    assert run_seed(1, PLAIN, plan=plan).cluster.failpoints.kill_counts[point] > 0
 
 
 @pytest.mark.long("faults")
@@ -56,7 +56,7 @@ def test_a_death_during_a_snapshot_loses_nothing() -> None:
     for seed in (510, 511):
         away = [Fault(2000, "isolate", 1500, {"pairs": [(3, 1), (1, 3), (3, 2), (2, 3)]})]
         deaths = [Fault(2000, "failpoint", 3000, {"node": 3, "point": SNAPSHOTS[seed % 2], "hits": 1})]
-        struck += run_seed(seed, PLAIN, plan=(*away, *deaths)).cluster.failpoints.struck.total()
+        struck += run_seed(seed, PLAIN, plan=(*away, *deaths)).cluster.failpoints.kill_counts.total()
     assert struck == len(SNAPSHOTS)
 
 
@@ -109,7 +109,7 @@ def test_any_workload_tolerates_what_is_left_of_the_faults_that_a_seed_draws() -
     for number in range(100):
         drawn = Setting.draw(number)
         for name in ("counter", "lock", "semaphore"):
-            faults = tolerated(drawn.faults, [name])
+            faults = filter_tolerated_faults(drawn.faults, [name])
             replace(drawn, workloads=(name,), faults=faults).check()
             assert name == "counter" or "clock_jump" not in faults
 

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.bench.verify.workloads.fencing import FencingWorkload
 from quorate.bench.verify.workloads.histories import HistoryViolation
-from quorate.bench.verify.world.outcomes import search
+from quorate.bench.verify.world.outcomes import check_history
 from quorate.bench.verify.world.run import World
 from quorate.bench.verify.world.setting import Setting
 from tests.mutations.bugs import plant
@@ -26,7 +26,7 @@ def test_the_cluster_refuses_the_writes_of_paused_holders(setting: Setting) -> N
         trace: list[str] = []
         world = World(seed, setting, trace.append, history=lines.append)
         world.run()
-        verdicts, violation = search(lines)
+        verdicts, violation = check_history(lines)
         assert violation is None
         (workload,) = world.workloads
         assert isinstance(workload, FencingWorkload)
@@ -44,6 +44,6 @@ def test_the_checker_notices_a_write_under_a_lost_grant(monkeypatch: pytest.Monk
         lines: list[str] = []
         with suppress(HistoryViolation):  # The workload may notice it, too.
             World(seed, PAUSES, history=lines.append).run()
-        if search(lines)[1] is not None:
+        if check_history(lines)[1] is not None:
             return
     pytest.fail("no seed noticed")

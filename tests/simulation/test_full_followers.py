@@ -33,7 +33,7 @@ class Stage:
             heap, trace, seed, nodes=nodes, groups=1, replicas=nodes, ordering=ordering
         )
         listeners: dict[NodeId, Listener] = {}
-        self.cluster.started = lambda node: listeners.update({node: Listener(self.cluster.up[node])})
+        self.cluster.on_started = lambda node: listeners.update({node: Listener(self.cluster.up[node])})
         for node in self.cluster.nodes:
             self.cluster.restart(node)
         assert heap.run_until(PATIENCE_MS, self.cluster.has_formed)
@@ -45,7 +45,7 @@ class Stage:
             cluster=self.cluster,
             listeners=listeners,
             timeout_ms=PATIENCE_MS,
-            addresses=[node.client_address for node in self.cluster.founding.nodes],
+            addresses=[node.client_address for node in self.cluster.initial_cluster.nodes],
         )
         self.users: Final = self.client.map("users")
         self.call(self.users.put("alice", 1))

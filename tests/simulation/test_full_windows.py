@@ -25,8 +25,8 @@ async def narrow_clients(world, count=1):
 @pytest.fixture
 def attempts(monkeypatch):
     """The attempts begun. One whose reservation has run out is followed by another."""
-    begun, usual = [], SessionCore.attempt
-    monkeypatch.setattr(SessionCore, "attempt", lambda *given: begun.append(None) or usual(*given))
+    begun, usual = [], SessionCore.start_attempt
+    monkeypatch.setattr(SessionCore, "start_attempt", lambda *given: begun.append(None) or usual(*given))
     return begun
 
 

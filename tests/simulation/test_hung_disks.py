@@ -9,7 +9,7 @@ import pytest
 from quorate.bench.verify.world.run import Setting, World
 from quorate.bench.verify.world.target import Fault
 from quorate.shards.engine.health.readiness import is_ready
-from quorate.shards.frontends.monitoring.health import checks
+from quorate.shards.frontends.monitoring.health import run_engine_checks
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 
 pytestmark = pytest.mark.parametrize("backend", [RAFT, NOPAXOS])
@@ -41,7 +41,7 @@ class Scene:
         self.world._run_until(self.world.heap.now_ms + ms)
 
     def within(self, ms: int, holds: Callable[[], object]) -> None:
-        self.world._demand("the test's condition holds", self.world.heap.now_ms + ms, holds)
+        self.world._require_by_deadline("the test's condition holds", self.world.heap.now_ms + ms, holds)
 
     def calls_complete_within(self, ms: int) -> None:
         before = self.world.calls_of.copy()
@@ -71,12 +71,12 @@ def test_calls_resume_within_five_seconds_and_the_node_rejoins(backend, sick, bu
     scene.calls_complete_within(3500)
     scene.run(1500)
     engine = scene.engine(sick)
-    assert not is_ready(checks(engine))
+    assert not is_ready(run_engine_checks(engine))
     written, leaders = engine.writer.next_round, scene.leaders()
     scene.world._run_until(HANGS_MS + 10_900)
     assert sick not in {node for node, _, _ in leaders | scene.leaders()}
     assert engine.writer.next_round <= written + len(engine.groups), "no writes pile up in memory"
-    scene.within(5000, lambda: not any(check.problem for check in checks(engine)))
+    scene.within(5000, lambda: not any(check.problem for check in run_engine_checks(engine)))
     scene.cluster.crash(sick % 3 + 1)
     scene.run(100)
     scene.calls_complete_within(5000)
@@ -98,7 +98,7 @@ def test_leaders_stay_and_nodes_are_ready_if_all_disks_are_slow(backend, nodes) 
     scene.calls_complete_within(30_000)
     assert scene.leaders() == leaders
     for node in scene.cluster.nodes:
-        found = checks(scene.engine(node))
+        found = run_engine_checks(scene.engine(node))
         assert is_ready(found)
         assert [check.name for check in found if check.problem] == ["sync"]
 

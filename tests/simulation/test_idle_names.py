@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import trio
 
-from quorate.primitives.wire.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, IDLE_CHECK_INTERVAL_MS, LOCK_IDLE_MS
 from tests.helpers.quiet_streams import Story, tell
 
-LOCK_GONE_S = (LOOK_MS + LOCK_IDLE_MS) / 1000 + 2
+LOCK_GONE_S = (IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS) / 1000 + 2
 
 
 def test_handles_go_on_with_higher_tokens_after_their_idle_locks_were_removed() -> None:
@@ -39,7 +39,7 @@ def test_an_observed_election_stays_while_others_go() -> None:
         for name in ("observed", "forgotten"):
             await (await leader.election(name).stand()).resign()
         async with observer.election("observed").watch() as events:
-            await trio.sleep((HISTORY_AGE_MS + 2 * LOOK_MS) / 1000)
+            await trio.sleep((HISTORY_AGE_MS + 2 * IDLE_CHECK_INTERVAL_MS) / 1000)
             assert [one.name async for one in leader.primitives()] == ["observed"]
             term = await leader.election("observed").stand()
             assert (await anext(events)).value.term == term.term

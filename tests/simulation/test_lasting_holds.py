@@ -18,7 +18,7 @@ from quorate.primitives.handles.steps import step
 from quorate.primitives.replicated.machine import Machine
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.wire.ids import SLOTS
-from quorate.router.session.delivery.former_moves import MOVED_KEPT_MAX
+from quorate.router.session.delivery.former_moves import MOVED_SLOTS_KEPT_MAX
 from quorate.router.slots import slot_of_name
 from tests.helpers.holdings import HOLDINGS, IDLE_S, result_of
 from tests.helpers.quiet_streams import TIMEOUT_S, Story
@@ -237,7 +237,7 @@ def test_an_entry_that_is_bound_again_lasts_in_whichever_order_tasks_get_their_a
     async def check(world, name, holding, unbind):
         (client,) = await world.clients(1)
         port = LateAnswer(client)
-        handle = registry.handle(holding.type)(port, "", name)
+        handle = registry.load_handle_class(holding.type)(port, "", name)
         await holding.take(handle)
         port.meanwhile.append(partial(holding.take, handle))
         await unbind(handle)
@@ -278,9 +278,9 @@ def test_a_client_keeps_its_holds_in_very_many_slots_that_move():
         client, other = await world.clients(2)
         await other.admin("pause", True)
         shard_map = await other.shard_map()
-        names = {slot_of_name(shard_map.salt, "", f"{at}"): f"{at}" for at in range(3 * MOVED_KEPT_MAX)}
+        names = {slot_of_name(shard_map.salt, "", f"{at}"): f"{at}" for at in range(3 * MOVED_SLOTS_KEPT_MAX)}
         names = {slot: name for slot, name in names.items() if shard_map.group(slot) == 1}
-        assert len(names) > MOVED_KEPT_MAX
+        assert len(names) > MOVED_SLOTS_KEPT_MAX
         for name in names.values():
             await client.machine(name, kind=Room).call("occupy")
         await move(other, 2, range(SLOTS))

@@ -24,7 +24,7 @@ LOSSY = Setting(
     ids="-".join,
 )
 def test_locks_and_counters_hold_while_messages_are_lost(faults: tuple[str, ...]) -> None:
-    setting = Setting.of_plain({**LOSSY.as_plain(), "faults": faults})
+    setting = Setting.from_plain({**LOSSY.as_plain(), "faults": faults})
     for seed in range(2 * TIMES):
         run_seed(seed, setting)
 

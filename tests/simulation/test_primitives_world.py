@@ -53,8 +53,8 @@ def test_batched_commands_hold_under_every_fault(monkeypatch: pytest.MonkeyPatch
         refused += 1
         refuse(self, *arguments)
 
-    refuse = SessionCore._refused
-    monkeypatch.setattr(SessionCore, "_refused", counted_refusal)
+    refuse = SessionCore._on_batch_refused
+    monkeypatch.setattr(SessionCore, "_on_batch_refused", counted_refusal)
     monkeypatch.setattr(Commands, "apply_batch", counted)
     for seed in range(4, 4 + 2 * TIMES):
         try:

@@ -16,8 +16,8 @@ from quorate.bench.verify.streams.sockets import Shape
 from quorate.bench.verify.world.network import Weather
 from quorate.router.client.client import attach
 from quorate.router.links.link import SocketLink
-from quorate.router.session.watching.held_answers import LEADER_MS
-from quorate.shards.engine.watches.group_watches import CONNECTIONS_A_MS
+from quorate.router.session.watching.held_answers import MOVE_TO_LEADER_MS
+from quorate.shards.engine.watches.group_watches import CONNECTIONS_PER_MS
 from quorate.shards.frontends.etcd.wire.messages import decode
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
@@ -27,7 +27,7 @@ from tests.helpers.quiet_streams import Story
 from tests.languages import api
 
 GRPC, ETCD = 7402, 7403
-PROMPT_MS = LEADER_MS - 4
+PROMPT_MS = MOVE_TO_LEADER_MS - 4
 """A client whose stream lags for longer hides that, by moving the stream to the leader."""
 PAUSES_S = (0.013, 0.137, 0.021, 2.371, 0.059)
 """Before each change. They meet ticks in different phases, and the longest lets the group quiesce."""
@@ -302,7 +302,7 @@ def test_an_answer_waits_for_no_tick_because_its_client_watches_something_else(o
             for reader in readers:
                 nursery.start_soon(write, reader)
 
-    run_calmly(ordering, tell, readers=6 * CONNECTIONS_A_MS)
+    run_calmly(ordering, tell, readers=6 * CONNECTIONS_PER_MS)
 
 
 @pytest.mark.parametrize("is_first", [True, False])

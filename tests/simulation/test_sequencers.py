@@ -89,7 +89,7 @@ class Scene:
         """Tells the engines what ``shards/node/cut_links.py`` would find out."""
         for node in self.others:
             self.engine(node).leaderships.note_cut(self.cluster.clocks[node].monotonic_ms(), self.node)
-        self.engine(self.node).leaderships.heirs = frozenset(self.others)
+        self.engine(self.node).leaderships.better_connected = frozenset(self.others)
         self.run(1000)
 
     def hang_disk(self) -> None:

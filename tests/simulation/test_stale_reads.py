@@ -61,7 +61,7 @@ def test_read_requests_of_different_boots_have_different_numbers() -> None:
         local = cluster.up[FAR].engine.groups[GroupId(1)].reads.follower
         query = Query(SlotId(1), 1, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LOOKUP, Read.STALE, 0, [], b"")
         local.add(Origin(FAR, 5, 1), query)
-        assert not list(local.due(1000, Index(0), 0, leads=False))
+        assert not list(local.pop_due(1000, Index(0), 0, leads=False))
         asked += [local.begin(at_ms) or 0 for at_ms in (1000, 1000 + ROUND_MS, 1000 + 2 * ROUND_MS)]
         cluster.crash(FAR)
         cluster.restart(FAR)

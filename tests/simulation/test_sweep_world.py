@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.verify.world.outcomes import search
+from quorate.bench.verify.world.outcomes import check_history
 from quorate.bench.verify.world.run import World
 from quorate.bench.verify.world.setting import Setting
 from tests.helpers.chance import TIMES
@@ -17,4 +17,4 @@ def test_the_operations_of_the_sweep_are_linearizable_under_faults(name: str, op
     lines: list[str] = []
     World(seed, Setting(workloads=(name,), fault_ms=4000), history=lines.append).run()
     assert any(f'"{op}"' in line for line in lines)
-    assert search(lines)[1] is None
+    assert check_history(lines)[1] is None

@@ -84,7 +84,7 @@ class Scene(MovingWorld):
         self.cluster.log(setting_record(ClusterSetting.PAUSED, True), 0)
 
     def until(self, holds):
-        self._demand("the scene goes on", self.heap.now_ms + self.setting.heal_ms, holds)
+        self._require_by_deadline("the scene goes on", self.heap.now_ms + self.setting.heal_ms, holds)
 
     def begin(self, call):
         task = Task(call, lambda task: None)

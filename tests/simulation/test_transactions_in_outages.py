@@ -64,7 +64,7 @@ def test_a_transaction_that_needs_a_dead_group_reserves_nothing(has_used_the_gro
                 await trio.sleep(0.5)
                 with trio.fail_after(5 if not number else 0.2):
                     await bystander.value(alive).set(number)
-            assert "no leader of group" in doomed.driver.why_waiting()
+            assert "no leader of group" in doomed.driver.describe_wait_reason()
             for node in outage.down:
                 outage.story.cluster.restart(node)
         assert [await value.get() for value in values] == [1, 1]
@@ -123,12 +123,12 @@ def test_a_call_that_waits_for_a_reservation_blames_no_group(kind, after_s):
             nursery.start_soon(calls[kind])
             await trio.sleep(1.2)
             for _ in range(100):
-                reason = waiting.driver.why_waiting()
+                reason = waiting.driver.describe_wait_reason()
                 assert "has reserved their data" in reason and "no leader" not in reason
                 await trio.sleep(0.1)
             for node in outage.down:
                 outage.story.cluster.restart(node)
         await trio.sleep(5)
-        assert not waiting.driver.why_waiting()
+        assert not waiting.driver.describe_wait_reason()
 
     run_with_outage(tell)

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from quorate.bench.verify.workloads.transactions import TransactionWorkload
-from quorate.bench.verify.world.outcomes import judge, play, search
+from quorate.bench.verify.world.outcomes import check_history, judge, play
 from quorate.bench.verify.world.run import World
 from quorate.bench.verify.world.setting import Setting
 from quorate.primitives.host.commands import Commands
@@ -45,12 +45,12 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
 
     def counting(self: Commands, command: Command) -> bytes | None:
         if command.type == Type.CATALOG and command.op == CatalogOp.TRANSACT:
-            session = self._sessions.of_client(command.slot, command.session_id, command.number)
+            session = self._sessions.find_for_client(command.slot, command.session_id, command.number)
             dedup = None if session is None else session.dedups.get(command.slot)
             if dedup is not None and self._epochs.get(command.slot) == command.epoch:
                 if command.sequence <= dedup.last:
                     repeated.add(command.body)
-                elif command.slot not in self._original:
+                elif command.slot not in self._original_epochs:
                     moved.add(command.body)
         return apply(self, command)
 
@@ -59,7 +59,7 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Commands, "apply", counting)
         world.run()
-    verdicts, violation = search(lines)
+    verdicts, violation = check_history(lines)
     assert violation is None
     (workload,) = world.workloads
     assert isinstance(workload, TransactionWorkload)

@@ -71,7 +71,7 @@ class Scene(Stage):
 
     def change_leader(self, node):
         self.driver.transfer(node)
-        self.until(lambda: self.leaders() == [node] and self.driver.applied_inherited)
+        self.until(lambda: self.leaders() == [node] and self.driver.has_applied_inherited)
         self.run(SETTLED_MS)
 
     def transfer(self):
@@ -83,7 +83,7 @@ class Scene(Stage):
         for node in nodes:
             self.cluster.restart(node)
         self.until(self.cluster.has_formed)
-        self.until(lambda: len(self.leaders()) == 1 and self.driver.applied_inherited)
+        self.until(lambda: len(self.leaders()) == 1 and self.driver.has_applied_inherited)
         self._reached[self.outside.number].update(self._listeners)
 
     def move(self):
@@ -223,7 +223,7 @@ def test_no_mark_follows_a_retry_that_is_not_applied_yet():
         scene.cluster.set_frozen(node, True)
     scene.inside.disconnect()
     applying = scene.driver.applying
-    scene.until(lambda: any(takes_element(record) for record, _ in applying.waiters.unapplied()))
+    scene.until(lambda: any(takes_element(record) for record, _ in applying.waiters.iter_unapplied()))
     applying.undelivered.check(applying.applier.session_table.alive)
     scene.run(100)
     for node in scene.rest:
@@ -388,7 +388,7 @@ def test_an_element_returns_if_the_connection_ends_before_the_take_is_applied(is
     for node in scene.rest:
         scene.cluster.set_frozen(node, True)
     scene.begin(scene.inside, scene.inside.queue(QUEUE).take())
-    scene.until(lambda: any(scene.driver.applying.waiters.unapplied()))
+    scene.until(lambda: any(scene.driver.applying.waiters.iter_unapplied()))
     scene.inside.die()
     scene.run(100)
     for node in scene.rest:

@@ -126,12 +126,12 @@ class Stage:
 
     def leader_down(self, number: str) -> list[str]:
         """leader_down N"""
-        _replica(self.hosts[ReplicaId(int(number))]).leader_down()
+        _replica(self.hosts[ReplicaId(int(number))]).on_leader_down()
         return self._changes()
 
     def unreachable(self, number: str, peer: str) -> list[str]:
         """unreachable N M"""
-        _replica(self.hosts[ReplicaId(int(number))]).unreachable(ReplicaId(int(peer)))
+        _replica(self.hosts[ReplicaId(int(number))]).on_unreachable(ReplicaId(int(peer)))
         return []
 
     def snapshot(self, number: str, member: str, entry: str) -> list[str]:
@@ -140,7 +140,7 @@ class Stage:
         term, index = (int(word) for word in entry.split("/"))
         leader = self.hosts[ReplicaId(int(number))]
         replica, receiver = _replica(leader), ReplicaId(int(member))
-        replica.snapshot_sending(receiver, Index(index))
+        replica.on_snapshot_started(receiver, Index(index))
         part = Message(
             MessageKind.SNAPSHOT, leader.id, receiver, replica.term, index=Index(index), log_term=Term(term)
         )
@@ -148,13 +148,13 @@ class Stage:
 
     def snapshot_failed(self, number: str, member: str) -> list[str]:
         """snapshot_failed N M: the snapshot was not installed"""
-        _replica(self.hosts[ReplicaId(int(number))]).snapshot_failed(ReplicaId(int(member)))
+        _replica(self.hosts[ReplicaId(int(number))]).on_snapshot_failed(ReplicaId(int(member)))
         return []
 
     def snapshot_installed(self, number: str, member: str, index: str) -> list[str]:
         """snapshot_installed N M I: the host of N hears that M has the state as of I"""
         replica = _replica(self.hosts[ReplicaId(int(number))])
-        replica.snapshot_installed(ReplicaId(int(member)), Index(int(index)))
+        replica.on_snapshot_installed(ReplicaId(int(member)), Index(int(index)))
         return []
 
     def install(self, number: str, entry: str) -> list[str]:
@@ -200,7 +200,7 @@ class Stage:
     def notice(self, number: str, entry: str) -> list[str]:
         """notice N T/I: gives N a sync notice by hand, as if it came late"""
         term, index = entry.split("/")
-        _replica(self.hosts[ReplicaId(int(number))]).synced(Term(int(term)), Index(int(index)))
+        _replica(self.hosts[ReplicaId(int(number))]).on_synced(Term(int(term)), Index(int(index)))
         return self._changes()
 
     # --- The wire -----------------------------------------------------------------------------------
@@ -316,7 +316,7 @@ class Stage:
         lines += self._post(ready.messages)
         if ready.committed:
             host.applied = ready.committed[-1].index
-            _replica(host).applied_to(host.applied)
+            _replica(host).on_applied(host.applied)
             lines.append(f"{host.id} applies {show_entries(ready.committed)}")
         lines += [f"{host.id} serves reads of round {context} at {index}" for context, index in ready.reads]
         lines += [f"{host.id} loses reads of round {context}" for context in ready.lost_reads]
@@ -325,7 +325,7 @@ class Stage:
     def _after_sync(self, host: Host) -> list[str]:
         _, messages, last = host.held.popleft()
         if last is not None:
-            _replica(host).synced(*last)
+            _replica(host).on_synced(*last)
         return self._post(messages)
 
     def _post(self, messages: Sequence[Message]) -> list[str]:

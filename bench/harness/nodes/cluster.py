@@ -72,6 +72,6 @@ class Cluster:
         for node in self.nodes.values():
             node.process.send_signal(signal.SIGCONT)
             node.process.terminate()
-        with ExitStack() as ends:
+        with ExitStack() as cleanup:
             while self.nodes:
-                ends.callback(self.nodes.popitem()[1].end)
+                cleanup.callback(self.nodes.popitem()[1].end)

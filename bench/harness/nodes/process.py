@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final, cast
 
-from quorate.bench.harness.launcher import CODE, COMMAND, Child, environment
+from quorate.bench.harness.launcher import CODE, COMMAND, Child, child_environment
 
 START_SECONDS: Final = 60.0
 """How long to wait for a node to start serving. It is long enough for a busy host."""
@@ -36,13 +36,13 @@ class NodeProcess(Child):
         its environment.
         """
         self._output = b""
-        more = ["--until-eof"] if until_eof else []
+        eof_flags = ["--until-eof"] if until_eof else []
         super().__init__(
-            [*COMMAND, "serve", *arguments, "--log-level", log_level, *more],
+            [*COMMAND, "serve", *arguments, "--log-level", log_level, *eof_flags],
             log,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            env={**environment(code), **(variables or {})},
+            env={**child_environment(code), **(variables or {})},
             cwd=folder,
         )
 
@@ -52,8 +52,8 @@ class NodeProcess(Child):
         stdout = cast(IO[bytes], self.process.stdout)
         deadline = time.monotonic() + seconds
         while not self._output.endswith(b"\n"):
-            left = max(deadline - time.monotonic(), 0)
-            is_silent = not select.select([stdout], [], [], left)[0]
+            seconds_left = max(deadline - time.monotonic(), 0)
+            is_silent = not select.select([stdout], [], [], seconds_left)[0]
             data = b"" if is_silent else os.read(stdout.fileno(), 4096)
             if not data:
                 reason = f"does not serve after {seconds:g} s" if is_silent else "ended instead of serving"

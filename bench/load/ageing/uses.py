@@ -8,14 +8,14 @@ from typing import Final, NamedTuple
 from quorate.primitives.types.etcd.wire import EtcdPut
 from quorate.router.client.client import Client
 
-LIVE: Final = 100
+LIVE_ELEMENTS: Final = 100
 """Elements that stay in a queue or a log."""
 _VALUE: Final = bytes(range(32))
-_STEPS: Final = 125
+_PUTS_PER_TRANSACTION: Final = 125
 """Puts in one transaction of etcd."""
 
 
-class Use(NamedTuple):
+class TypeWorkload(NamedTuple):
     """How the benchmark writes, removes and reads one data type."""
 
     churn: Callable[[Client, range], Awaitable[None]]
@@ -37,66 +37,68 @@ async def fill(client: Client) -> None:
         await client.value(f"name-{key}").set(_VALUE)
 
 
-def _keys(numbers: range) -> list[str]:
+def _make_keys(numbers: range) -> list[str]:
     return [f"k{number:010}" for number in numbers]
 
 
-async def _listed(items: AsyncIterator[object]) -> list[object]:
+async def _collect(items: AsyncIterator[object]) -> list[object]:
     return [item async for item in items]
 
 
-async def _sorted_map(client: Client, numbers: range) -> None:
-    entries, keys = client.sorted_map("sorted_map"), _keys(numbers)
+async def _churn_sorted_map(client: Client, numbers: range) -> None:
+    entries, keys = client.sorted_map("sorted_map"), _make_keys(numbers)
     await entries.put_many(dict.fromkeys(keys, _VALUE))
     await entries.remove_range(keys[0], "l")
 
 
-async def _sorted_set(client: Client, numbers: range) -> None:
-    elements, keys = client.sorted_set("sorted_set"), _keys(numbers)
+async def _churn_sorted_set(client: Client, numbers: range) -> None:
+    elements, keys = client.sorted_set("sorted_set"), _make_keys(numbers)
     await elements.add_all(keys)
     await elements.discard_all(keys)
 
 
-async def _timers(client: Client, numbers: range) -> None:
-    await client.map("timers").put_many(dict.fromkeys(_keys(numbers), _VALUE), ttl=0.001)
+async def _churn_timers(client: Client, numbers: range) -> None:
+    await client.map("timers").put_many(dict.fromkeys(_make_keys(numbers), _VALUE), ttl=0.001)
 
 
-async def _queue(client: Client, numbers: range) -> None:
+async def _churn_queue(client: Client, numbers: range) -> None:
     queue = client.queue("queue")
-    await queue.offer_many([_VALUE] * (len(numbers) - LIVE))
+    await queue.offer_many([_VALUE] * (len(numbers) - LIVE_ELEMENTS))
     await queue.poll()
     await queue.clear()
-    await queue.offer_many([_VALUE] * LIVE)
+    await queue.offer_many([_VALUE] * LIVE_ELEMENTS)
 
 
-async def _work_queue(client: Client, numbers: range) -> None:
+async def _churn_work_queue(client: Client, numbers: range) -> None:
     queue = client.work_queue("work_queue")
-    left = len(await queue.submit_many([_VALUE] * len(numbers)))
-    while left:
-        left -= len(await queue.complete_many(await queue.take_many(min(left, 100))))
+    remaining = len(await queue.submit_many([_VALUE] * len(numbers)))
+    while remaining:
+        remaining -= len(await queue.complete_many(await queue.take_many(min(remaining, 100))))
 
 
-async def _log(client: Client, numbers: range) -> None:
+async def _churn_log(client: Client, numbers: range) -> None:
     log = client.log("log")
-    await log.trim((await log.append_many([_VALUE] * len(numbers)))[-LIVE])
+    await log.trim((await log.append_many([_VALUE] * len(numbers)))[-LIVE_ELEMENTS])
 
 
-async def _etcd(client: Client, numbers: range) -> None:
-    space, keys = client.etcd(), _keys(numbers)
-    for first in range(0, len(keys), _STEPS):
-        await space.transact([], [EtcdPut(key.encode(), _VALUE) for key in keys[first : first + _STEPS]])
+async def _churn_etcd(client: Client, numbers: range) -> None:
+    space, keys = client.etcd(), _make_keys(numbers)
+    for first in range(0, len(keys), _PUTS_PER_TRANSACTION):
+        await space.transact(
+            [], [EtcdPut(key.encode(), _VALUE) for key in keys[first : first + _PUTS_PER_TRANSACTION]]
+        )
     await space.remove_range(keys[0], "l")
     await space.compact((await space.history()).latest)
 
 
-async def _names(client: Client, numbers: range) -> None:
-    for key in _keys(numbers):
+async def _churn_names(client: Client, numbers: range) -> None:
+    for key in _make_keys(numbers):
         value = client.value(f"name-{key}")
         await value.set(_VALUE)
         await value.delete()
 
 
-async def _history(client: Client, numbers: range) -> None:
+async def _churn_history(client: Client, numbers: range) -> None:
     await client.map("history", partitions=1).put_many(dict(enumerate(numbers)))
 
 
@@ -105,14 +107,16 @@ async def _watch(client: Client) -> None:
         await anext(aiter(events))
 
 
-USES: Final = {
-    "timers": Use(_timers, lambda client: _listed(client.map("timers").keys())),
-    "sorted_map": Use(_sorted_map, lambda client: client.sorted_map("sorted_map").first()),
-    "sorted_set": Use(_sorted_set, lambda client: client.sorted_set("sorted_set").last()),
-    "queue": Use(_queue, lambda client: _listed(client.queue("queue").elements())),
-    "work_queue": Use(_work_queue, lambda client: _listed(client.work_queue("work_queue").tasks()), 500),
-    "log": Use(_log, lambda client: _listed(client.log("log").read())),
-    "etcd": Use(_etcd, lambda client: _listed(client.etcd().range()), 500),
-    "history": Use(_history, _watch),
-    "names": Use(_names, lambda client: _listed(client.primitives("name-")), 5),
+TYPE_WORKLOADS: Final = {
+    "timers": TypeWorkload(_churn_timers, lambda client: _collect(client.map("timers").keys())),
+    "sorted_map": TypeWorkload(_churn_sorted_map, lambda client: client.sorted_map("sorted_map").first()),
+    "sorted_set": TypeWorkload(_churn_sorted_set, lambda client: client.sorted_set("sorted_set").last()),
+    "queue": TypeWorkload(_churn_queue, lambda client: _collect(client.queue("queue").elements())),
+    "work_queue": TypeWorkload(
+        _churn_work_queue, lambda client: _collect(client.work_queue("work_queue").tasks()), 500
+    ),
+    "log": TypeWorkload(_churn_log, lambda client: _collect(client.log("log").read())),
+    "etcd": TypeWorkload(_churn_etcd, lambda client: _collect(client.etcd().range()), 500),
+    "history": TypeWorkload(_churn_history, _watch),
+    "names": TypeWorkload(_churn_names, lambda client: _collect(client.primitives("name-")), 5),
 }

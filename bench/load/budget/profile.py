@@ -14,7 +14,7 @@ from typing import Final
 
 from quorate.bench.harness.launcher import CODE
 
-RATE: Final = 199
+SAMPLE_RATE: Final = 199
 """Samples per second of each process. py-spy pauses the process for a few hundred microseconds for each
 sample."""
 END_SECONDS: Final = 120.0
@@ -56,8 +56,8 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
 that matches counts, so a module must come before its folder."""
 
 _FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
-_OURS: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
-_COMPILED: Final = re.compile(r"CPy(Def|Py|Gen)_")
+_PACKAGE_PREFIX: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
+_MYPYC_PREFIX: Final = re.compile(r"CPy(Def|Py|Gen)_")
 _SYSTEM_CALLS: Final = frozenset(
     {
         "epoll_wait",
@@ -89,40 +89,40 @@ class CannotProfile(RuntimeError):
 
 def find_spy() -> str:
     """The path of py-spy. Raises CannotProfile."""
-    beside = Path(sys.executable).with_name("py-spy")
-    found = str(beside) if beside.is_file() else shutil.which("py-spy")
-    if found is None:
+    venv_path = Path(sys.executable).with_name("py-spy")
+    path = str(venv_path) if venv_path.is_file() else shutil.which("py-spy")
+    if path is None:
         raise CannotProfile("py-spy is missing: make install-bench installs it")
-    return found
+    return path
 
 
-class Profiling:
+class SpyRecorder:
     """Profiles some processes and the load generator with py-spy, starting when the warm-up ends. See
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
-    def __init__(self, files: Mapping[int, Path], loader: Path, seconds: float, format: str) -> None:
+    def __init__(self, files: Mapping[int, Path], loader_file: Path, seconds: float, format: str) -> None:
         """``files``: where the profile of each process goes. ``format``: ``raw`` or ``flamegraph``."""
         self._files: Final = dict(files)
-        self._loader: Final = loader
+        self._loader_file: Final = loader_file
         self._options: Final = [
             "--native",
             "--threads",
             "--duration",
             f"{max(round(seconds), 1)}",
             "--rate",
-            f"{RATE}",
+            f"{SAMPLE_RATE}",
             "--format",
             format,
         ]
         self._is_warm = False
-        self._running: list[subprocess.Popen[str]] = []
+        self._spy_processes: list[subprocess.Popen[str]] = []
 
-    def begin(self, loader: int) -> None:
+    def begin(self, loader_pid: int) -> None:
         """Starts py-spy when called for the second time: the first call precedes the warm-up."""
         if self._is_warm:
-            for pid, file in {**self._files, loader: self._loader}.items():
+            for pid, file in {**self._files, loader_pid: self._loader_file}.items():
                 command = [find_spy(), "record", "--pid", f"{pid}", "--output", str(file), *self._options]
-                self._running.append(
+                self._spy_processes.append(
                     subprocess.Popen(
                         command,
                         stdin=subprocess.DEVNULL,
@@ -138,7 +138,7 @@ class Profiling:
 
     def finish(self) -> None:
         """Waits until all profiles are written. Raises CannotProfile."""
-        for process in self._running:
+        for process in self._spy_processes:
             try:
                 _, errors = process.communicate(timeout=END_SECONDS)
             except subprocess.TimeoutExpired:
@@ -150,7 +150,7 @@ class Profiling:
 
     def close(self) -> None:
         """Kills any py-spy process that is still running."""
-        for process in self._running:
+        for process in self._spy_processes:
             if process.poll() is None:
                 process.kill()
                 process.communicate()
@@ -162,50 +162,50 @@ def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = N
     A stack belongs to the step of its innermost frame that maps to a step. Stacks that end in a system call
     are left out. ``compiled``: the modules that mypyc has compiled; those of this installation by default.
     """
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     modules = tuple(compiled_modules() if compiled is None else compiled)
     for line in stacks.splitlines():
         stack, _, count = line.rpartition(" ")
         thread, *frames = stack.split(";")
         if "MainThread" in thread and not any(map(_is_system_call, frames[-3:])):
-            steps = (_step(frame, modules) for frame in reversed(frames))
+            steps = (_step_of_frame(frame, modules) for frame in reversed(frames))
             step = next(filter(None, steps), REST)
             # A client applies nothing: it uses the same modules to make calls.
-            found["calls" if client and step == "apply" else step] += int(count)
-    return dict(found)
+            counts["calls" if client and step == "apply" else step] += int(count)
+    return dict(counts)
 
 
 def _is_system_call(frame: str) -> bool:
-    name, _, place = frame.partition(" (")
-    called = name.lstrip("_").removeprefix("libc_")
-    return place.startswith(("libc", "libpthread")) and called in _SYSTEM_CALLS
+    name, _, location = frame.partition(" (")
+    function = name.lstrip("_").removeprefix("libc_")
+    return location.startswith(("libc", "libpthread")) and function in _SYSTEM_CALLS
 
 
 @cache
-def _step(frame: str, compiled: tuple[str, ...]) -> str | None:
+def _step_of_frame(frame: str, compiled: tuple[str, ...]) -> str | None:
     """Returns the step of a stack frame, or None if the frame's time counts for its caller, as interpreter
     frames do."""
     match = _FRAME.fullmatch(frame)
     if match is None:
         return None
-    place = match["place"].partition(":")[0]
-    if _COMPILED.match(match["name"]):
-        place = _module(_COMPILED.sub("", match["name"]), compiled)
-    elif place.endswith(".py"):
-        place = _OURS.sub("", place)
+    location = match["place"].partition(":")[0]
+    if _MYPYC_PREFIX.match(match["name"]):
+        location = _module_of_function(_MYPYC_PREFIX.sub("", match["name"]), compiled)
+    elif location.endswith(".py"):
+        location = _PACKAGE_PREFIX.sub("", location)
     else:
-        place = Path(place).name
-    return next((step for step, places in STEPS.items() if place.startswith(places)), None)
+        location = Path(location).name
+    return next((step for step, prefixes in STEPS.items() if location.startswith(prefixes)), None)
 
 
-def _module(function: str, compiled: Sequence[str]) -> str:
+def _module_of_function(function: str, compiled: Sequence[str]) -> str:
     """Returns the module of a function that mypyc has compiled, or an empty string. The function's C name
     begins with the shortest suffix of the module path that is unique: ``peers___queue___PeerQueue___put``."""
     parts = function.split("___")
     for length in range(len(parts) - 1, 0, -1):
-        ending = "/" + "/".join(parts[:length])
+        suffix = "/" + "/".join(parts[:length])
         for module in compiled:
-            if f"/{module}".endswith(ending):
+            if f"/{module}".endswith(suffix):
                 return module
     return ""
 

@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.bench.load.budget.profile import REST, STEPS
 from quorate.bench.load.runs.results import MachineInfo
-from quorate.bench.load.runs.sampling import ThreadTimes, threads
+from quorate.bench.load.runs.sampling import ThreadTimes, read_thread_times
 
 CLIENT: Final = "client"
 LEADER: Final = "leading node"
@@ -38,20 +38,25 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
         return self.user + self.system + self.sync + self.rocksdb
 
 
-def add(accounts: Iterable[Account], factor: float = 1.0) -> Account:
+def sum_accounts(accounts: Iterable[Account], factor: float = 1.0) -> Account:
     """The sum of some accounts, times a factor."""
-    known = list(accounts)
+    account_list = list(accounts)
     return Account(
-        **{name: factor * sum(getattr(one, name) for one in known) for name in Account.__struct_fields__}
+        **{
+            name: factor * sum(getattr(one, name) for one in account_list)
+            for name in Account.__struct_fields__
+        }
     )
 
 
-def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, ThreadTimes]) -> Account:
+def cpu_time_between(
+    pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, ThreadTimes]
+) -> Account:
     """The CPU seconds of a process between two samples of its threads."""
     spent = dict.fromkeys(Account.__struct_fields__, 0.0)
     for thread, now in after.items():
-        then = before.get(thread, ThreadTimes(now.name, 0.0, 0.0))
-        user, system = now.user - then.user, now.system - then.system
+        earlier = before.get(thread, ThreadTimes(now.name, 0.0, 0.0))
+        user, system = now.user - earlier.user, now.system - earlier.system
         if thread == pid:
             spent["user"], spent["system"] = user, system
         else:
@@ -59,23 +64,25 @@ def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, Thr
     return Account(**spent)
 
 
-class Accounting:
+class CpuAccountant:
     """Measures the CPU time of the servers and of their client. See
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
     def __init__(self, servers: Sequence[int]) -> None:
         self._servers: Final = servers
         self._before: dict[int, dict[int, ThreadTimes]] = {}
-        self.found: list[Account] = []
+        self.accounts: list[Account] = []
         """The CPU time of each server in order, followed by that of the client."""
 
-    def begin(self, loader: int) -> None:
+    def begin(self, loader_pid: int) -> None:
         """Starts the measurement by recording each thread's CPU time so far."""
-        self._before = {pid: threads(pid) for pid in (*self._servers, loader)}
+        self._before = {pid: read_thread_times(pid) for pid in (*self._servers, loader_pid)}
 
     def end(self) -> None:
         """Ends the measurement, and stores each process's CPU time since :meth:`begin`."""
-        self.found = [between(pid, before, threads(pid)) for pid, before in self._before.items()]
+        self.accounts = [
+            cpu_time_between(pid, before, read_thread_times(pid)) for pid, before in self._before.items()
+        ]
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,11 +98,16 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     def steps(self) -> dict[str, float]:
         """Returns the microseconds per write for each step. Only the main thread's user time is split
         according to the profiler's samples; the other times come from the kernel's counters."""
-        found = dict.fromkeys(ALL_STEPS, 0.0)
+        step_times = dict.fromkeys(ALL_STEPS, 0.0)
         total = sum(self.samples.values())
         for step, count in (self.samples or {REST: 1}).items():
-            found[step] = self.account.user * count / (total or 1)
-        return {**found, KERNEL: self.account.system, SYNC: self.account.sync, ROCKSDB: self.account.rocksdb}
+            step_times[step] = self.account.user * count / (total or 1)
+        return {
+            **step_times,
+            KERNEL: self.account.system,
+            SYNC: self.account.sync,
+            ROCKSDB: self.account.rocksdb,
+        }
 
 
 class Loaded(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,7 +120,7 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True):
     nodes: int
 
     @property
-    def whole(self) -> float:
+    def total_microseconds(self) -> float:
         """Microseconds for each write, of all processes together."""
         return sum(
             part.account.total * (self.nodes - 1 if part.process == OTHER else 1) for part in self.parts

@@ -1,5 +1,5 @@
 """The latency of clients while a node catches up by snapshot."""
 
-from quorate.bench.harness.program import require
+from quorate.bench.harness.program import require_module
 
-require("catchup", "hdrh", "bench")
+require_module("catchup", "hdrh", "bench")

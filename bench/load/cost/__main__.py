@@ -20,13 +20,13 @@ from typing import Final
 import trio
 
 from quorate.bench.harness.arguments import count, option
-from quorate.bench.harness.launcher import a_directory, product
+from quorate.bench.harness.launcher import describe_version, temporary_directory
 from quorate.bench.harness.nodes.cluster import Cluster
 from quorate.bench.harness.ports import free_node_port
 from quorate.bench.harness.program import Program
-from quorate.bench.harness.redis_server import redis_server
+from quorate.bench.harness.redis_server import run_redis_server
 from quorate.bench.harness.servers import make_directory
-from quorate.bench.load.fleet.clients import connected, name_in_each_group
+from quorate.bench.load.fleet.clients import connected, find_name_in_each_group
 from quorate.router.blocking.client import connect as connect_blocking
 from quorate.router.client.client import connect
 
@@ -42,7 +42,7 @@ IDLE_SECONDS: Final = 18.8
 """How long idle clients are measured: six renewals of a session with the default timeout."""
 
 
-def cost_of(call: Callable[[], object], calls: int) -> float:
+def measure_call(call: Callable[[], object], calls: int) -> float:
     """Returns the mean CPU seconds of a call. The first call, which may connect, does not count."""
     call()
     began = time.process_time()
@@ -51,7 +51,7 @@ def cost_of(call: Callable[[], object], calls: int) -> float:
     return (time.process_time() - began) / calls
 
 
-async def async_cost_of(call: Callable[[], Awaitable[object]], calls: int) -> float:
+async def measure_async_call(call: Callable[[], Awaitable[object]], calls: int) -> float:
     """Returns the mean CPU seconds of an async call. The first call, which may connect, does not count."""
     await call()
     began = time.process_time()
@@ -60,28 +60,28 @@ async def async_cost_of(call: Callable[[], Awaitable[object]], calls: int) -> fl
     return (time.process_time() - began) / calls
 
 
-def blocking_costs(url: str, calls: int) -> dict[str, float]:
+def measure_blocking_client(url: str, calls: int) -> dict[str, float]:
     """Measures one round with the blocking client. Returns the CPU seconds of each kind of call."""
     with connect_blocking(url) as client:
         entries, lock = client.map("entries"), client.lock("lock")
 
-        def block() -> None:
+        def lock_and_unlock() -> None:
             with lock:
                 pass
 
         return {
-            "blocking put": cost_of(lambda: entries.put("key", 1), calls),
-            "blocking with lock": cost_of(block, calls),
-            "blocking get": cost_of(lambda: entries.get("key"), calls),
+            "blocking put": measure_call(lambda: entries.put("key", 1), calls),
+            "blocking with lock": measure_call(lock_and_unlock, calls),
+            "blocking get": measure_call(lambda: entries.get("key"), calls),
         }
 
 
-async def async_costs(url: str, calls: int) -> dict[str, float]:
+async def measure_async_client(url: str, calls: int) -> dict[str, float]:
     """Measures one round with the async client. Returns the CPU seconds of each kind of call."""
     async with connect(url) as client:
         entries, lock = client.map("entries"), client.lock("lock")
 
-        async def block() -> None:
+        async def lock_and_unlock() -> None:
             async with lock:
                 pass
 
@@ -90,24 +90,24 @@ async def async_costs(url: str, calls: int) -> dict[str, float]:
             await grant.release()
 
         return {
-            "asyncio get": await async_cost_of(lambda: entries.get("key"), calls),
-            "async with lock": await async_cost_of(block, calls),
-            "acquire and release": await async_cost_of(acquire_and_release, calls),
+            "asyncio get": await measure_async_call(lambda: entries.get("key"), calls),
+            "async with lock": await measure_async_call(lock_and_unlock, calls),
+            "acquire and release": await measure_async_call(acquire_and_release, calls),
         }
 
 
-def redis_cost(url: str, calls: int) -> float:
+def measure_redis_client(url: str, calls: int) -> float:
     """Measures one round with redis-py. Returns the CPU seconds of a ``get``."""
     with import_module("redis").from_url(url) as client:
         client.set("key", 1)
-        return cost_of(lambda: client.get("key"), calls)
+        return measure_call(lambda: client.get("key"), calls)
 
 
-async def idle_cost(url: str, number: int) -> float:
+async def measure_idle_clients(url: str, number: int) -> float:
     """Opens ``number`` idle clients in this process, and returns the CPU seconds that each uses per
     second."""
     async with connected(url, number) as clients:
-        names = await name_in_each_group(clients[0], "")
+        names = await find_name_in_each_group(clients[0], "")
         # An entry bound to the session makes the client keep renewing its lease in that group.
         for client in clients:
             for name in names:
@@ -118,7 +118,7 @@ async def idle_cost(url: str, number: int) -> float:
         return (time.process_time() - began) / IDLE_SECONDS / number
 
 
-def table(rounds: Sequence[Mapping[str, float]]) -> str:
+def format_table(rounds: Sequence[Mapping[str, float]]) -> str:
     """Formats the median costs as a table. Ratios are computed within each round, since a host's speed
     drifts."""
     lines = [f"{'call':<20}{'µs':>6}  {'beside':<20}{'µs':>6}{'ratio':>7}"]
@@ -131,34 +131,36 @@ def table(rounds: Sequence[Mapping[str, float]]) -> str:
     return "\n".join(lines)
 
 
-def main(words: Sequence[str] | None = None) -> None:
+def main(argv: Sequence[str] | None = None) -> None:
     """Measures, and prints the table."""
     program = Program("cost", __doc__)
     option(program, "--calls", "how many calls of each kind a round has", type=count, default=300)
     option(program, "--rounds", "how many rounds to measure", type=count, default=15)
     option(program, "--no-redis", "leave out the comparisons with redis-py", action="store_true")
     option(program, "--idle", "measure this many idle clients instead", type=count)
-    with program.running(words) as given, a_directory() as scratch, ExitStack() as running:
+    with program.running(argv) as arguments, temporary_directory() as scratch, ExitStack() as cleanup:
         redis = None
-        if not given.no_redis and not given.idle:
-            redis = running.enter_context(redis_server(make_directory(scratch, "redis"), "pass --no-redis"))
-        nodes, groups = (3, IDLE_GROUPS) if given.idle else (1, 1)
+        if not arguments.no_redis and not arguments.idle:
+            redis = cleanup.enter_context(
+                run_redis_server(make_directory(scratch, "redis"), "pass --no-redis")
+            )
+        nodes, groups = (3, IDLE_GROUPS) if arguments.idle else (1, 1)
         cluster = Cluster(make_directory(scratch, "quorate"), free_node_port(nodes), groups, nodes)
-        running.callback(cluster.stop)
+        cleanup.callback(cluster.stop)
         cluster.start(*cluster.names)
         cluster.wait_until_ready(*cluster.names)
-        print(f"Quorate {product()}")
-        if given.idle:
-            seconds = trio.run(idle_cost, cluster.url(), given.idle)
+        print(f"Quorate {describe_version()}")
+        if arguments.idle:
+            seconds = trio.run(measure_idle_clients, cluster.url(), arguments.idle)
             print(f"an idle client in {groups} groups: {seconds * 1e6:.0f} µs of CPU time a second")
             return
         rounds = []
-        for _ in range(given.rounds):
-            costs = blocking_costs(cluster.url(), given.calls)
+        for _ in range(arguments.rounds):
+            costs = measure_blocking_client(cluster.url(), arguments.calls)
             if redis is not None:
-                costs["redis-py get"] = redis_cost(redis, given.calls)
-            rounds.append(costs | asyncio.run(async_costs(cluster.url(), given.calls)))
-        print(table(rounds))
+                costs["redis-py get"] = measure_redis_client(redis, arguments.calls)
+            rounds.append(costs | asyncio.run(measure_async_client(cluster.url(), arguments.calls)))
+        print(format_table(rounds))
 
 
 if __name__ == "__main__":

@@ -20,14 +20,14 @@ import msgspec
 import trio
 
 from quorate.bench.harness.arguments import show
-from quorate.bench.harness.launcher import a_directory, last_words
+from quorate.bench.harness.launcher import last_words, temporary_directory
 from quorate.bench.harness.launcher_async import running
-from quorate.bench.harness.program import first_cause
-from quorate.bench.load.runs.recording import LoadFailed, settle_process
+from quorate.bench.harness.program import first_leaf_error
+from quorate.bench.load.runs.recording import LoadFailed, tune_process
 
 SESSION_SECONDS: Final = 10
 """The session timeout of every holder: the default of Quorate's client."""
-CLIENTS_EACH: Final = 1000
+CLIENTS_PER_PROCESS: Final = 1000
 """The most clients of one process."""
 
 
@@ -54,17 +54,17 @@ def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
     parser.add_argument("--target", required=True, help="URL of the cluster")
     parser.add_argument("--clients", required=True, type=int)
     parser.add_argument("--holders", required=True, help="prefix of the locks' names")
-    given = parser.parse_args()
-    settle_process()
+    arguments = parser.parse_args()
+    tune_process()
     try:
-        hold(given.target, given.clients, given.holders)
+        hold(arguments.target, arguments.clients, arguments.holders)
     except Exception as error:
         # The load generator reports only the last line. An exception group's traceback ends with a separator,
         # so print the cause after it.
         traceback.print_exception(error)
-        cause = first_cause(error)
-        where = traceback.extract_tb(cause.__traceback__)[-1]
-        sys.exit(f"{cause!r} at {where.filename}:{where.lineno}")
+        cause = first_leaf_error(error)
+        frame = traceback.extract_tb(cause.__traceback__)[-1]
+        sys.exit(f"{cause!r} at {frame.filename}:{frame.lineno}")
 
 
 class Holders:
@@ -77,23 +77,23 @@ class Holders:
     async def check(self) -> Checked:
         """Waits until every client has acquired its lock and has then checked it. Raises LoadFailed, in an
         exception group, if a process has exited."""
-        found: list[Checked] = []
+        results: list[Checked] = []
 
-        async def ask(process: trio.Process, errors: Path) -> None:
-            line = await _answer(process)
+        async def check_process(process: trio.Process, stderr_log: Path) -> None:
+            line = await _request_check(process)
             if line is None:
                 code = await process.wait()
-                raise LoadFailed(f"a process of holders exited with code {code}: {last_words(errors)}")
-            found.append(msgspec.json.decode(line, type=Checked))
+                raise LoadFailed(f"a process of holders exited with code {code}: {last_words(stderr_log)}")
+            results.append(msgspec.json.decode(line, type=Checked))
 
         async with trio.open_nursery() as nursery:
-            for process, errors in self._processes:
-                nursery.start_soon(ask, process, errors)
-        seconds = [waited for one in found for waited in one.seconds]
-        return Checked(seconds, sum(one.lost for one in found), sum(one.errors for one in found))
+            for process, stderr_log in self._processes:
+                nursery.start_soon(check_process, process, stderr_log)
+        seconds = [waited for one in results for waited in one.seconds]
+        return Checked(seconds, sum(one.lost for one in results), sum(one.errors for one in results))
 
 
-async def _answer(process: trio.Process) -> bytes | None:
+async def _request_check(process: trio.Process) -> bytes | None:
     """Asks a process for a check. Returns its line, or None if it has exited."""
     assert process.stdin is not None
     assert process.stdout is not None
@@ -110,17 +110,21 @@ async def _answer(process: trio.Process) -> bytes | None:
 
 
 @asynccontextmanager
-async def started(
-    program: Sequence[str], target: str, clients: int, clients_each: int = CLIENTS_EACH, prefix: str = ""
+async def start_holders(
+    program: Sequence[str],
+    target: str,
+    clients: int,
+    clients_each: int = CLIENTS_PER_PROCESS,
+    prefix: str = "",
 ) -> AsyncIterator[Holders]:
     """Runs processes of ``program``, with ``clients`` holders in total, for the duration of a ``with`` block.
     Then it kills them, so their locks expire with their sessions. Raises OSError."""
     async with AsyncExitStack() as stack:
-        directory, processes = stack.enter_context(a_directory()), []
+        directory, processes = stack.enter_context(temporary_directory()), []
         for first in range(0, clients, clients_each):
             count = min(clients_each, clients - first)
-            names = f"{prefix}bench-held-{first}-"
-            options = ["--target", target, "--clients", f"{count}", "--holders", names]
+            name_prefix = f"{prefix}bench-held-{first}-"
+            options = ["--target", target, "--clients", f"{count}", "--holders", name_prefix]
             log = directory / f"{first}.log"
             processes.append((await stack.enter_async_context(running([*program, *options], log)), log))
         yield Holders(processes)

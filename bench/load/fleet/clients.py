@@ -11,7 +11,7 @@ from typing import Final
 import anyio
 from anyio.abc import TaskStatus
 
-from quorate.bench.load.fleet.files import allow_clients
+from quorate.bench.load.fleet.files import raise_limit_for_clients
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.targets.preparation import Preparation
@@ -21,7 +21,7 @@ from quorate.router.slots import slot_of_name
 
 CLIENT_SECONDS: Final = 0.05
 """The timeout of a load grows by this for each client."""
-AT_ONCE: Final = 64
+MAX_CONCURRENT_CLIENTS: Final = 64
 """How many clients of a process make their first calls, or check their locks, at the same time."""
 _WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv", "transfer")
 _READ_EVERYWHERE: Final = ("read", "read-sequential")
@@ -34,20 +34,20 @@ async def connected(
 ) -> AsyncIterator[list[Client]]:
     """Connects ``number`` clients one after the other, yields them, and then closes them concurrently. Raises
     LoadFailed if the process may not open that many connections."""
-    allow_clients(number, len(parse_url(url).addresses))
-    is_over, answered = anyio.Event(), (preparation or Preparation()).answered
+    raise_limit_for_clients(number, len(parse_url(url).addresses))
+    is_over, expect_answer = anyio.Event(), (preparation or Preparation()).expect_answer
 
-    async def keep(*, task_status: TaskStatus[Client]) -> None:
+    async def hold_client(*, task_status: TaskStatus[Client]) -> None:
         async with connect(url, session_timeout=session_timeout) as client:
             # Thousands of clients that connect at once would time out, and retry.
-            with answered():
+            with expect_answer():
                 shard_map = await client.shard_map()
-            allow_clients(number, len(shard_map.nodes))  # The URL may name only some nodes.
+            raise_limit_for_clients(number, len(shard_map.nodes))  # The URL may name only some nodes.
             task_status.started(client)
             await is_over.wait()
 
     async with anyio.create_task_group() as tasks:
-        yield [await tasks.start(keep) for _ in range(number)]
+        yield [await tasks.start(hold_client) for _ in range(number)]
         is_over.set()
 
 
@@ -61,12 +61,12 @@ async def register(
     """Makes the first calls of each client, which cost more than later ones: a client connects to a node at
     its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n %
     len(clients)``."""
-    with preparation.answered():
-        names = await name_in_each_group(clients[0], prefix)
-    turns = anyio.Semaphore(AT_ONCE)
+    with preparation.expect_answer():
+        names = await find_name_in_each_group(clients[0], prefix)
+    limiter = anyio.Semaphore(MAX_CONCURRENT_CLIENTS)
 
-    async def begin(number: int) -> None:
-        async with turns:
+    async def make_first_calls(number: int) -> None:
+        async with limiter:
             for name in names:
                 entries = clients[number].map(name, pinned=True)
                 if shape.workload in _WRITE_EVERYWHERE:
@@ -78,16 +78,16 @@ async def register(
 
     async with anyio.create_task_group() as tasks:
         for number in range(len(clients)):
-            tasks.start_soon(begin, number)
+            tasks.start_soon(make_first_calls, number)
 
 
-async def name_in_each_group(client: Client, prefix: str) -> list[str]:
+async def find_name_in_each_group(client: Client, prefix: str) -> list[str]:
     """Names of pinned maps, one in each group that has slots."""
     shard_map = await client.shard_map()
     groups = set(shard_map.owners)
-    found: dict[int, str] = {}
+    name_by_group: dict[int, str] = {}
     numbers = count()
-    while len(found) < len(groups):
+    while len(name_by_group) < len(groups):
         name = f"{prefix}bench-register-{next(numbers)}"
-        found.setdefault(shard_map.group(slot_of_name(shard_map.salt, client.namespace, name)), name)
-    return list(found.values())
+        name_by_group.setdefault(shard_map.group(slot_of_name(shard_map.salt, client.namespace, name)), name)
+    return list(name_by_group.values())

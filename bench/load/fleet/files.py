@@ -6,7 +6,7 @@ import resource
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.bench.load.runs.fanout import allow_files
+from quorate.bench.load.runs.fanout import ensure_open_file_limit
 from quorate.bench.load.runs.recording import LoadFailed
 
 _OTHER_FILES: Final = 200
@@ -15,10 +15,10 @@ _SERVER_FILES: Final = 1024
 """Open files that a server keeps for its store and its peers."""
 
 
-def allow_clients(count: int, connections: int = 3) -> None:
+def raise_limit_for_clients(count: int, connections: int = 3) -> None:
     """Increases this process's open-file limit to allow ``connections`` for each of ``count`` clients. Raises
     LoadFailed if that is not permitted."""
-    allow_files(count * connections + _OTHER_FILES)
+    ensure_open_file_limit(count * connections + _OTHER_FILES)
 
 
 def check_servers(pids: Iterable[int], clients: int, flag: str = "--clients") -> None:

@@ -31,7 +31,7 @@ from quorate.bench.load.fleet.systems import System
 from quorate.bench.load.runs.recording import Latencies, LoaderArguments, LoadFailed
 from quorate.bench.load.runs.recovery import wait_for_successor
 from quorate.bench.load.runs.results import Load
-from quorate.bench.load.runs.sampling import command_line, resident_mb, spent
+from quorate.bench.load.runs.sampling import command_line, read_usage, resident_mb
 from quorate.bench.load.runs.workloads import WORKLOADS
 
 EXPIRY_SECONDS: Final = SESSION_SECONDS + 2.0
@@ -40,14 +40,14 @@ CHECK_SECONDS: Final = 60.0
 """The base timeout for all clients to check their locks. ``CLIENT_SECONDS`` is added for each client."""
 EXIT_SECONDS: Final = 60.0
 """How long a server may take to exit after a signal."""
-_LOOK_SECONDS: Final = 0.005
+_EXIT_POLL_SECONDS: Final = 0.005
 _POLL_SECONDS: Final = 0.2
 """The interval between searches for a restarted server. Polling more often would take CPU time from the
 clients that reconnect."""
 
 
 async def measure(
-    system: System, arguments: LoaderArguments, begun: Callable[[], None], ended: Callable[[], None]
+    system: System, arguments: LoaderArguments, on_begin: Callable[[], None], ended: Callable[[], None]
 ) -> Load:
     """Runs a workload of lock holders. Each second for which one idle client held its lock counts as one
     operation. Latencies are those of the checks after a server exited, or in ``hold`` of the last check.
@@ -59,14 +59,14 @@ async def measure(
         raise LoadFailed(f"{shape.workload} needs --pids, one for each of {count} servers, not {len(pids)}")
     check_servers(pids, shape.clients)
     before_mb = sum(map(resident_mb, pids))
-    processes = checks.started(
+    processes = checks.start_holders(
         system.program, arguments.target, shape.clients, system.clients_each, arguments.prefix
     )
     async with processes as holders:
         fleet = Fleet(system, holders, pids, shape.clients)
         await fleet.check()
         await trio.sleep(arguments.warm_up)
-        begun()
+        on_begin()
         cpu, began = _cpu_seconds(pids), time.perf_counter()
         await trio.sleep(arguments.seconds)
         cpu, seconds = _cpu_seconds(pids) - cpu, time.perf_counter() - began
@@ -74,19 +74,19 @@ async def measure(
         costs = {"servers_cores": cpu / seconds, "per_client_bytes": 1e6 * grown_mb / shape.clients}
         extra = costs if pids else {}
         if ends_servers:
-            await fleet.disturb(kills=shape.workload == "hold-kill")
+            await fleet.take_down_servers(kills=shape.workload == "hold-kill")
             extra.update(served_s=fleet.served_s, serving_s=fleet.serving_s)
             await trio.sleep(EXPIRY_SECONDS)
         ended()
-        last = await fleet.check()
+        last_check = await fleet.check()
     latencies = Latencies()
-    latencies.seconds.extend(fleet.waits or last.seconds)
-    extra["locks_lost"] = last.lost
-    return latencies.load(max(round(shape.clients * seconds), 1), seconds, fleet.errors, extra=extra)
+    latencies.seconds.extend(fleet.waits or last_check.seconds)
+    extra["locks_lost"] = last_check.lost
+    return latencies.to_load(max(round(shape.clients * seconds), 1), seconds, fleet.errors, extra=extra)
 
 
 def _cpu_seconds(pids: Sequence[int]) -> float:
-    return sum(spent(pid).cpu_seconds for pid in pids)
+    return sum(read_usage(pid).cpu_seconds for pid in pids)
 
 
 class Fleet:
@@ -109,12 +109,12 @@ class Fleet:
     async def check(self) -> Checked:
         """Has every client check its lock. Raises LoadFailed, possibly in an exception group."""
         with trio.move_on_after(self._check_seconds):
-            found = await self._holders.check()
-            self.errors += found.errors
-            return found
+            result = await self._holders.check()
+            self.errors += result.errors
+            return result
         raise LoadFailed(f"not all clients were answered within {self._check_seconds:.0f} s")
 
-    async def disturb(self, *, kills: bool) -> None:
+    async def take_down_servers(self, *, kills: bool) -> None:
         """Kills the leader if ``kills`` is set, and otherwise stops each server in turn. The harness restarts
         them. Raises LoadFailed, possibly in an exception group."""
         if kills:
@@ -129,12 +129,12 @@ class Fleet:
         pid, serves = self._pids[server], partial(self._system.serves, self._system.addresses[server])
         command = command_line(pid)
         os.kill(pid, number)
-        await _until_exit(pid)
-        exited = time.perf_counter()
+        await _wait_for_exit(pid)
+        exited_at = time.perf_counter()
 
         async def check() -> None:
             self.waits.extend((await self.check()).seconds)
-            self.served_s = max(self.served_s, time.perf_counter() - exited)
+            self.served_s = max(self.served_s, time.perf_counter() - exited_at)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(check)
@@ -142,12 +142,12 @@ class Fleet:
         self.serving_s = max(self.serving_s, serving_s)
 
 
-async def _until_exit(pid: int) -> None:
+async def _wait_for_exit(pid: int) -> None:
     with trio.move_on_after(EXIT_SECONDS):
         while True:
             try:
-                spent(pid)
+                read_usage(pid)
             except ProcessLookupError:
                 return
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_EXIT_POLL_SECONDS)
     raise LoadFailed(f"the server with pid {pid} did not exit within {EXIT_SECONDS:g} s")

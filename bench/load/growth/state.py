@@ -12,11 +12,11 @@ from typing import Final
 import trio
 
 from quorate.bench.harness.arguments import say
-from quorate.bench.harness.launcher import a_directory
+from quorate.bench.harness.launcher import temporary_directory
 from quorate.bench.load.growth.options import Options, SectionFailed, require_space
 from quorate.bench.load.growth.results import Restart, State
 from quorate.bench.load.runs.sampling import resident_mb
-from quorate.bench.load.scenario.nodes import Nodes, nodes
+from quorate.bench.load.scenario.nodes import Nodes, start_nodes
 from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
 
@@ -27,45 +27,47 @@ BATCH_BYTES: Final = 2 << 20
 BATCH_ENTRIES: Final = 2000
 READS: Final = 2000
 READERS: Final = 16
-NEEDED: Final = 3.0
+DISK_FACTOR: Final = 3.0
 """The peak disk space that may be needed, as a multiple of the total size of the values."""
-SAY_SECONDS: Final = 5.0
+PROGRESS_SECONDS: Final = 5.0
 
 
 def measure(options: Options) -> Iterator[State]:
     """Measures each size on a new node. Raises SectionFailed or RuntimeError."""
     for entries, value_bytes in options.states:
-        with a_directory(options.data) as directory:
-            require_space(directory, NEEDED * entries * value_bytes)
-            with nodes(options.port, options.groups, 1, directory) as cluster:
+        with temporary_directory(options.data) as directory:
+            require_space(directory, DISK_FACTOR * entries * value_bytes)
+            with start_nodes(options.port, options.groups, 1, directory) as cluster:
                 yield _measure(cluster, entries, value_bytes)
 
 
 def _measure(cluster: Nodes, entries: int, value_bytes: int) -> State:
     say(f"state: writing {entries:,} entries of {value_bytes:,} bytes to one node")
-    took = cluster.run(fill, cluster.url(NODE), entries, value_bytes)
+    write_seconds = cluster.run(fill, cluster.url(NODE), entries, value_bytes)
     pid = cluster.pid(NODE)
-    found = State(
+    state = State(
         entries=entries,
         value_bytes=value_bytes,
-        written_s=took,
+        written_s=write_seconds,
         disk_mb=size_mb(cluster.data),
         resident_mb=resident_mb(pid),
         peak_mb=peak_mb(pid),
         restarts=[],
     )
-    say(f"state: {took:.1f} s, {found.disk_mb:,.0f} MB on disk, {found.resident_mb:.0f} MB of memory")
-    for number in (signal.SIGKILL, signal.SIGTERM):
-        cluster.end(NODE, number)
+    say(
+        f"state: {write_seconds:.1f} s, {state.disk_mb:,.0f} MB on disk, {state.resident_mb:.0f} MB of memory"
+    )
+    for stop_signal in (signal.SIGKILL, signal.SIGTERM):
+        cluster.end(NODE, stop_signal)
         ready_s = cluster.serve(NODE)
-        pid, name = cluster.pid(NODE), number.name.removeprefix("SIG")
+        pid, name = cluster.pid(NODE), stop_signal.name.removeprefix("SIG")
         before_mb = resident_mb(pid)
         cluster.run(read_samples, cluster.url(NODE), entries)
         say(f"state: ready {ready_s:.2f} s after a restart ({name}), with {before_mb:.0f} MB of memory")
-        found.restarts.append(
+        state.restarts.append(
             Restart(signal=name, ready_s=ready_s, resident_mb=before_mb, read_mb=resident_mb(pid))
         )
-    return found
+    return state
 
 
 def _key(number: int) -> str:
@@ -74,18 +76,18 @@ def _key(number: int) -> str:
 
 async def fill(url: str, entries: int, value_bytes: int, name: str = "words") -> float:
     """Writes random values to a map, many in each call. Returns the seconds that it took."""
-    size = max(1, min(BATCH_ENTRIES, BATCH_BYTES // value_bytes))
-    lows, random = iter(range(0, entries, size)), Random(1)
-    began = said = time.monotonic()
+    batch_size = max(1, min(BATCH_ENTRIES, BATCH_BYTES // value_bytes))
+    batch_starts, random = iter(range(0, entries, batch_size)), Random(1)
+    began = reported_at = time.monotonic()
 
     async def write(words: Map) -> None:
-        nonlocal said
-        for low in lows:
-            numbers = range(low, min(low + size, entries))
+        nonlocal reported_at
+        for start in batch_starts:
+            numbers = range(start, min(start + batch_size, entries))
             await words.put_many({_key(number): random.randbytes(value_bytes) for number in numbers})
-            if time.monotonic() - said > SAY_SECONDS:
-                said = time.monotonic()
-                say(f"{name}: {low / entries:.0%} written after {said - began:.0f} s")
+            if time.monotonic() - reported_at > PROGRESS_SECONDS:
+                reported_at = time.monotonic()
+                say(f"{name}: {start / entries:.0%} written after {reported_at - began:.0f} s")
 
     async with connect(url) as client, trio.open_nursery() as nursery:
         for _ in range(WRITERS):
@@ -114,9 +116,9 @@ def size_mb(path: Path) -> float:
     """Returns the total size of the files in a directory, in MB. Tolerates files that a running database
     deletes meanwhile."""
     total = 0
-    for one in path.rglob("*"):
+    for file in path.rglob("*"):
         try:
-            total += one.stat().st_size if one.is_file() else 0
+            total += file.stat().st_size if file.is_file() else 0
         except FileNotFoundError:
             continue
     return total / 1e6

@@ -13,16 +13,23 @@ import trio
 from quorate.bench.harness.arguments import say
 from quorate.bench.load.growth.options import Options, SectionFailed
 from quorate.bench.load.growth.results import CaughtUp, Written
-from quorate.bench.load.growth.rocksfiles import WalGrowth, databases, jobs
+from quorate.bench.load.growth.rocksfiles import WalGrowth, find_databases, read_jobs
 from quorate.bench.load.runs.runner import ServerEnded
-from quorate.bench.load.runs.sampling import Meter, spent
-from quorate.bench.load.scenario.nodes import AWAY, STAYED, Nodes, catch_up, nodes, put_all
+from quorate.bench.load.runs.sampling import Meter, read_usage
+from quorate.bench.load.scenario.nodes import (
+    ABSENT_NODE,
+    REMAINING_NODES,
+    Nodes,
+    put_all,
+    start_nodes,
+    wait_for_catch_up,
+)
 
 CALLERS: Final = 64
 CATCH_UP_SECONDS: Final = 300.0
 
 
-class _Bytes:
+class _WriteObserver:
     """Counts the bytes that a cluster writes during a load; see
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
@@ -34,10 +41,10 @@ class _Bytes:
         self.wal_bytes = 0
         self.kernel_bytes: int | None = None
 
-    def begin(self, loader: int) -> None:
+    def begin(self, loader_pid: int) -> None:
         """Starts counting, and discards any earlier counts."""
         self.close()
-        self._wal, self._meter = WalGrowth(databases(self._cluster.data)), Meter(self._cluster.pids)
+        self._wal, self._meter = WalGrowth(find_databases(self._cluster.data)), Meter(self._cluster.pids)
         self.began = time.time()
 
     def end(self) -> None:
@@ -59,59 +66,61 @@ def measure(options: Options) -> Iterator[Written]:
     """Measures each value size on a new cluster. Errors of the loads propagate."""
     for value_bytes in options.values:
         say(f"bytes: {CALLERS} callers put values of {value_bytes:,} bytes for {options.seconds:g} s")
-        shape = options.writes(CALLERS, value_bytes=value_bytes)
+        shape = options.write_shape(CALLERS, value_bytes=value_bytes)
         with options.cluster() as cluster:
-            observer = _Bytes(cluster)
+            observer = _WriteObserver(cluster)
             try:
                 load = cluster.load(shape, options.seconds, observer)
             finally:
                 observer.close()
             cluster.stop()
-            written = [job for one in databases(cluster.data) for job in jobs(one, observer.began)]
-            tables = [job for job in written if job.ended <= observer.ended]
-        found = Written(
+            all_jobs = [job for one in find_databases(cluster.data) for job in read_jobs(one, observer.began)]
+            jobs_during_load = [job for job in all_jobs if job.ended <= observer.ended]
+        result = Written(
             value_bytes=value_bytes,
             puts=load.operations,
             seconds=load.seconds,
             nodes=options.nodes,
             wal_bytes=observer.wal_bytes,
             kernel_bytes=observer.kernel_bytes,
-            flushed_bytes=sum(job.written_bytes for job in tables if job.kind == "flush"),
-            compacted_bytes=sum(job.written_bytes for job in tables if job.kind == "compaction"),
+            flushed_bytes=sum(job.written_bytes for job in jobs_during_load if job.kind == "flush"),
+            compacted_bytes=sum(job.written_bytes for job in jobs_during_load if job.kind == "compaction"),
         )
-        say(f"bytes: {found.puts:,} puts, write-ahead log {found.times(found.wal_bytes):.2f} × the value")
-        yield found
+        say(
+            f"bytes: {result.puts:,} puts, write-ahead log {result.amplification(result.wal_bytes):.2f} × the value"
+        )
+        yield result
 
 
 def measure_snapshot(options: Options) -> Iterator[CaughtUp]:
     """Stops a node, writes to the others, and starts it again. Raises SectionFailed."""
     puts, value_bytes, keys, groups = options.missed
     say(f"snapshot: {puts:,} puts of {value_bytes:,} bytes while one of three nodes is away")
-    with nodes(options.port, groups, parent=options.data) as cluster:
-        cluster.end(AWAY)
-        cluster.run(put_all, cluster.url(*STAYED), puts, value_bytes, keys)
+    with start_nodes(options.port, groups, parent=options.data) as cluster:
+        cluster.end(ABSENT_NODE)
+        cluster.run(put_all, cluster.url(*REMAINING_NODES), puts, value_bytes, keys)
         began = time.monotonic()
-        cluster.serve(AWAY)
-        installed = cluster.run(_catch_up, cluster)
-        took, pid = time.monotonic() - began, cluster.pid(AWAY)
-        found = CaughtUp(
+        cluster.serve(ABSENT_NODE)
+        snapshot_count = cluster.run(_catch_up, cluster)
+        elapsed, pid = time.monotonic() - began, cluster.pid(ABSENT_NODE)
+        result = CaughtUp(
             value_bytes=value_bytes,
             puts=puts,
             keys=keys,
             groups=groups,
-            snapshots=installed,
-            seconds=took,
+            snapshots=snapshot_count,
+            seconds=elapsed,
             received_bytes=received_bytes(pid),
-            kernel_bytes=spent(pid).written_bytes,
+            kernel_bytes=read_usage(pid).written_bytes,
         )
-    say(f"snapshot: caught up after {took:.1f} s with {installed} snapshots")
-    yield found
+    say(f"snapshot: caught up after {elapsed:.1f} s with {snapshot_count} snapshots")
+    yield result
 
 
 async def _catch_up(cluster: Nodes) -> int:
     with trio.move_on_after(CATCH_UP_SECONDS):
-        return await catch_up(cluster)
-    raise SectionFailed(f"{AWAY} has not caught up after {CATCH_UP_SECONDS:g} s")
+        return await wait_for_catch_up(cluster)
+    raise SectionFailed(f"{ABSENT_NODE} has not caught up after {CATCH_UP_SECONDS:g} s")
 
 
 def received_bytes(pid: int) -> int | None:

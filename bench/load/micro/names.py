@@ -9,7 +9,7 @@ from quorate.router.slots import slot_of_name
 
 
 @cache
-def name_in(salt: bytes, slot: int, stem: str) -> str:
+def find_name_in_slot(salt: bytes, slot: int, stem: str) -> str:
     """A name in the default namespace that begins with ``stem`` and hashes to ``slot``. Finding it takes
     about 15 ms."""
     return next(name for n in count() if slot_of_name(salt, "", name := f"{stem}{n}") == slot)

@@ -30,7 +30,7 @@ from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
 NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
-FOUNDING: Final = InitialCluster(
+INITIAL_CLUSTER: Final = InitialCluster(
     tuple(NodeInfo(node, f"n{node}", ADDRESS, ADDRESS, bytes((node,)) * 16) for node in NODES),
     GROUPS,
     len(NODES),
@@ -45,7 +45,7 @@ Call = tuple[str, tuple[Any, ...]]
 """The name of an engine method, and its arguments."""
 
 
-class Heard(NamedTuple):
+class RoundInput(NamedTuple):
     """The input of one round."""
 
     now_ms: int
@@ -71,21 +71,21 @@ class ManualClock:
         return self.now_ms * 1000
 
 
-def _engine(node: NodeId, store: Store, clock: ManualClock) -> Engine:
+def _start_engine(node: NodeId, store: Store, clock: ManualClock) -> Engine:
     engine = Engine(
         node=node,
-        boot_id=_boot(node),
+        boot_id=_boot_id(node),
         store=store,
         clock=clock,
         random=Random(node),
         settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
     )
     engine.start()
-    engine.form(FOUNDING)
+    engine.form(INITIAL_CLUSTER)
     return engine
 
 
-def _boot(node: NodeId) -> bytes:
+def _boot_id(node: NodeId) -> bytes:
     return bytes((node,)) * 16
 
 
@@ -95,30 +95,30 @@ class Node:
 
     def __init__(self, node: NodeId, clock: ManualClock, sent: Callable[[NodeId, Effects], None]) -> None:
         self.id: Final = node
-        self.heard: Final[list[Heard]] = []
-        self.waiting: list[Call] = []
+        self.inputs: Final[list[RoundInput]] = []
+        self.pending_calls: list[Call] = []
         self._clock: Final = clock
-        self._sent: Final = sent
+        self._on_effects: Final = sent
         self._disk: Final = Disk()
-        self.engine: Final = _engine(node, SimStore(self._disk), clock)
+        self.engine: Final = _start_engine(node, SimStore(self._disk), clock)
 
     def put(self, method: str, *arguments: Any) -> None:
         """Queues a call of an engine method for the next round."""
-        self.waiting.append((method, arguments))
+        self.pending_calls.append((method, arguments))
 
     def round(self) -> None:
         """Runs a round with all waiting calls."""
-        calls, self.waiting = self.waiting, []
-        self.heard.append(Heard(self._clock.now_ms, calls))
+        calls, self.pending_calls = self.pending_calls, []
+        self.inputs.append(RoundInput(self._clock.now_ms, calls))
         for method, arguments in calls:
             getattr(self.engine, method)(*arguments)
-        self._carry_out(self.engine.round(self._carry_out))
+        self._handle_effects(self.engine.round(self._handle_effects))
 
-    def _carry_out(self, effects: Effects) -> None:
+    def _handle_effects(self, effects: Effects) -> None:
         if effects.sync_round is not None:
             self._disk.sync(self._disk.written)
             self.put("sync_done", effects.sync_round)
-        self._sent(self.id, effects)
+        self._on_effects(self.id, effects)
 
 
 class ThreeNodes:
@@ -128,30 +128,32 @@ class ThreeNodes:
         self._clock: Final = ManualClock()
         self._frames: list[bytes] = []
         self._requests = 0
-        self.nodes: Final = {node: Node(node, self._clock, self._carry) for node in NODES}
+        self.nodes: Final = {node: Node(node, self._clock, self._deliver) for node in NODES}
         for node in self.nodes.values():
             for other in NODES:
                 if other != node.id:
-                    node.put("peer_up", other, _boot(other))
+                    node.put("peer_up", other, _boot_id(other))
         self._leader: Final = self.nodes[NODES[0]]
         self._leader.put("client_opened", 1, Caller("bench"))
-        self._until(lambda: self._leads_all() and all(node.engine.ready for node in self.nodes.values()))
-        self.sessions: Final = [self._session(GroupId(group)) for group in range(1, GROUPS + 1)]
+        self._run_until(
+            lambda: self._is_leader_of_all() and all(node.engine.ready for node in self.nodes.values())
+        )
+        self.sessions: Final = [self._open_session(GroupId(group)) for group in range(1, GROUPS + 1)]
 
-    def _leads_all(self) -> bool:
+    def _is_leader_of_all(self) -> bool:
         groups = self._leader.engine.groups
         return len(groups) == GROUPS + 1 and all(driver.leads for driver in groups.values())
 
-    def _session(self, group: GroupId) -> Session:
+    def _open_session(self, group: GroupId) -> Session:
         shard_map = self._leader.engine.shard_map
         if shard_map is None:
             raise AssertionError("the cluster has not formed")
         slot = SlotId(list(shard_map.owners).index(group))
-        return Session(partial(self._ask, group), slot, shard_map.salt)
+        return Session(partial(self._request, group), slot, shard_map.salt)
 
-    def _ask(self, group: GroupId, record: bytes) -> bytes:
+    def _request(self, group: GroupId, record: bytes) -> bytes:
         self.put([(group, record)])
-        self._until(lambda: bool(self._frames))
+        self._run_until(lambda: bool(self._frames))
         ((_, answer),) = decode_answers(self._frames.pop()[HEADER_BYTES:])
         return answer
 
@@ -167,17 +169,17 @@ class ThreeNodes:
         self._clock.now_ms += TURN_MS
         for node in self.nodes.values():
             node.round()
-            if node is not self._leader and node.waiting:
+            if node is not self._leader and node.pending_calls:
                 node.round()
 
-    def _until(self, done: Callable[[], bool]) -> None:
+    def _run_until(self, is_done: Callable[[], bool]) -> None:
         for _ in range(TURNS_MAX):
-            if done():
+            if is_done():
                 return
             self.turn()
         raise AssertionError("the cluster makes no progress")
 
-    def _carry(self, sender: NodeId, effects: Effects) -> None:
+    def _deliver(self, sender: NodeId, effects: Effects) -> None:
         for receiver, sections in effects.peers.items():
             ordered = sorted(sections, key=lambda section: section[0])
             self.nodes[receiver].put("peer_sections", sender, b"".join([data for _, data in ordered]))
@@ -189,58 +191,58 @@ class Replay:
 
     def __init__(self, node: NodeId) -> None:
         self._clock: Final = ManualClock()
-        self._place: Final = tempfile.TemporaryDirectory(prefix="quorate-micro-")
-        self._directory: Final = StoreDirectory.open(Path(self._place.name) / "data", f"n{node}")
+        self._temp_dir: Final = tempfile.TemporaryDirectory(prefix="quorate-micro-")
+        self._directory: Final = StoreDirectory.open(Path(self._temp_dir.name) / "data", f"n{node}")
         # The reclaimer is off because it depends on real time, so its instruction count would vary between
         # runs.
         self._store: Final = RocksStore.open(self._directory, StoreSettings(reclaims=False))
-        self._engine: Final = _engine(node, self._store, self._clock)
+        self._engine: Final = _start_engine(node, self._store, self._clock)
 
-    def run(self, heard: Sequence[Heard]) -> int:
+    def run(self, inputs: Sequence[RoundInput]) -> int:
         """Replays rounds. Returns how many messages they sent."""
-        engine, clock, said = self._engine, self._clock, 0
+        engine, clock, sent_count = self._engine, self._clock, 0
 
-        def count(effects: Effects) -> None:
-            nonlocal said
-            said += len(effects.peers) + len(effects.clients)
+        def count_messages(effects: Effects) -> None:
+            nonlocal sent_count
+            sent_count += len(effects.peers) + len(effects.clients)
 
-        for now_ms, calls in heard:
+        for now_ms, calls in inputs:
             clock.now_ms = now_ms
             for method, arguments in calls:
                 getattr(engine, method)(*arguments)
-            count(engine.round(count))
-        return said
+            count_messages(engine.round(count_messages))
+        return sent_count
 
     def close(self) -> None:
         """Removes the store."""
         self._store.close()
         self._directory.close()
-        self._place.cleanup()
+        self._temp_dir.cleanup()
 
 
-def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
+def _make_rounds_step(node: NodeId, size: int) -> Callable[[int], Sample]:
     """Returns a function that prepares a replay of a node's rounds, in each of which every group gets one
     entry of ``size`` commands. The sample counts each entry as one command."""
 
     def prepare(count: int) -> Sample:
-        three = ThreeNodes()
-        result = three.nodes[node]
-        puts = [session.puts(size * (-(-count // GROUPS) + 2)) for session in three.sessions]
+        cluster = ThreeNodes()
+        recorded_node = cluster.nodes[node]
+        puts = [session.encode_puts(size * (-(-count // GROUPS) + 2)) for session in cluster.sessions]
 
         def write(groups: int) -> None:
-            three.put([(GroupId(n + 1), puts[n].pop(0)) for _ in range(size) for n in range(groups)])
-            three.turn()
+            cluster.put([(GroupId(n + 1), puts[n].pop(0)) for _ in range(size) for n in range(groups)])
+            cluster.turn()
 
         write(GROUPS)
-        before = len(result.heard)
-        for at in range(0, count, GROUPS):
-            write(min(GROUPS, count - at))
+        setup_rounds = len(recorded_node.inputs)
+        for start in range(0, count, GROUPS):
+            write(min(GROUPS, count - start))
         replay = Replay(node)
-        replay.run(result.heard[:before])
-        measured = result.heard[before:]
+        replay.run(recorded_node.inputs[:setup_rounds])
+        measured_inputs = recorded_node.inputs[setup_rounds:]
 
         def run() -> None:
-            if not replay.run(measured):
+            if not replay.run(measured_inputs):
                 raise AssertionError("the node sent nothing")
 
         return Sample(run, count, replay.close)
@@ -249,8 +251,8 @@ def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
 
 
 ROUNDS: Final[Mapping[str, Callable[[int], Sample]]] = {
-    f"entry of {size} in a round of {GROUPS}, {who}": _rounds(node, size)
+    f"entry of {size} in a round of {GROUPS}, {role}": _make_rounds_step(node, size)
     for size in (1, 4)
-    for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
+    for role, node in (("leader", NODES[0]), ("follower", NODES[1]))
 }
 """The round benchmarks by name. Each function prepares a sample with a given number of entries."""

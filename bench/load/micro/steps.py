@@ -11,11 +11,11 @@ from typing import Any, Final, NamedTuple
 import trio
 from sortedcontainers import SortedDict
 
-from quorate.bench.load.micro.names import name_in
+from quorate.bench.load.micro.names import find_name_in_slot
 from quorate.bench.verify.world.disk import Disk, SimStore
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.replicated.entries import HEADER as ENTRY_HEADER
 from quorate.primitives.types.counter import machine as counter_machine
@@ -110,14 +110,14 @@ class MemoryRows:
 
     def write(self, batch: RocksBatch, skip: int) -> None:
         """Applies a batch, after stripping the first ``skip`` bytes from each key."""
-        for _, start, given in batch.rows:
-            rows = given if isinstance(given, Mapping) else {b"": given}
+        for _, prefix, content in batch.rows:
+            rows = content if isinstance(content, Mapping) else {b"": content}
             for key, value in rows.items():
-                at = (start + key)[skip:]
+                row_key = (prefix + key)[skip:]
                 if value is None:
-                    self.rows.pop(at, None)
+                    self.rows.pop(row_key, None)
                 else:
-                    self.rows[at] = value
+                    self.rows[row_key] = value
 
 
 class Session:
@@ -136,10 +136,10 @@ class Session:
 
     def _open(self, type: int) -> PrimitiveId:
         """Creates or finds a primitive. All earlier records must have been answered."""
-        args, body = create_arguments("", name_in(self._salt, self._slot, f"{type}."), type, 0, b"")
+        args, body = create_arguments("", find_name_in_slot(self._salt, self._slot, f"{type}."), type, 0, b"")
         answer = self._apply(self._record(Type.CATALOG, CATALOG_ID, CatalogOp.CREATE, args, body))
         self.revision = answer.revision
-        return PrimitiveId(self._slot, decode_found(answer.result).revision)
+        return PrimitiveId(self._slot, decode_catalog_entry(answer.result).revision)
 
     def _apply(self, record: bytes) -> Answer:
         answer = decode_answer(self._ask(record))
@@ -167,7 +167,7 @@ class Session:
             )
         )
 
-    def puts(self, count: int) -> list[bytes]:
+    def encode_puts(self, count: int) -> list[bytes]:
         """Returns ``count`` put records that cycle through a thousand keys."""
         value = encode_value(VALUE)
         return [
@@ -175,13 +175,13 @@ class Session:
             for n in range(count)
         ]
 
-    def batches(self, count: int, size: int) -> list[bytes]:
+    def encode_put_batches(self, count: int, size: int) -> list[bytes]:
         """Returns ``count`` puts that cycle through a thousand keys, as batch records of ``size`` puts
         each."""
         value = encode_value(VALUE)
         records: list[bytes] = []
-        for at in range(0, count, size):
-            args = [[encode_key(f"key{n % KEYS:06}")] for n in range(at, min(at + size, count))]
+        for start in range(0, count, size):
+            args = [[encode_key(f"key{n % KEYS:06}")] for n in range(start, min(start + size, count))]
             first = self._sequence + 1
             self._sequence += len(args)
             records.append(
@@ -205,8 +205,8 @@ class Session:
             )
         return records
 
-    def gets(self, count: int) -> list[bytes]:
-        """Returns ``count`` records of linearizable reads of the keys that :meth:`puts` writes."""
+    def encode_gets(self, count: int) -> list[bytes]:
+        """Returns ``count`` records of linearizable reads of the keys that :meth:`encode_puts` writes."""
         return [
             encode_query(
                 Query(
@@ -225,18 +225,18 @@ class Session:
             for n in range(count)
         ]
 
-    def increments(self, count: int) -> list[bytes]:
+    def encode_increments(self, count: int) -> list[bytes]:
         """Creates a counter, and returns ``count`` records that increment it."""
         primitive = self._open(Counter.TYPE)
         return [self._record(Counter.TYPE, primitive, counter_machine.Op.ADD, [1], b"") for _ in range(count)]
 
-    def queued(self, count: int) -> list[bytes]:
+    def encode_offers_and_polls(self, count: int) -> list[bytes]:
         """Creates a queue, and returns records that alternately offer to it and poll it."""
         primitive, value = self._open(Queue.TYPE), encode_value(VALUE)
-        turns = ((QueueOp.OFFER, value), (QueueOp.POLL, b"")) * (count // 2)
-        return [self._record(Queue.TYPE, primitive, op, [], body) for op, body in turns]
+        operations = ((QueueOp.OFFER, value), (QueueOp.POLL, b"")) * (count // 2)
+        return [self._record(Queue.TYPE, primitive, op, [], body) for op, body in operations]
 
-    def locked(self, count: int) -> list[bytes]:
+    def encode_lock_cycles(self, count: int) -> list[bytes]:
         """Creates a lock, and returns records that alternately acquire and release it. They predict the
         fencing tokens, so they must be the next commands that the group applies."""
         primitive = self._open(Lock.TYPE)
@@ -254,10 +254,10 @@ class Group:
         self.rows = MemoryRows()
         self.applier: Final = Applier(GROUP, self.rows, machines_of(GROUP))
         self.applier.initialize([SLOT])
-        self.session: Final = Session(self._ask)
-        self.puts: Final = self.session.puts
+        self.session: Final = Session(self._apply_record)
+        self.puts: Final = self.session.encode_puts
 
-    def _ask(self, record: bytes) -> bytes:
+    def _apply_record(self, record: bytes) -> bytes:
         (answer,) = self.applier.apply(encode_entry(1000, [record])).answers
         return answer or b""
 
@@ -268,7 +268,7 @@ class Group:
         self.rows.write(batch, STATE_PREFIX.size)
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """The default ``close`` of a sample, for samples that need no cleanup."""
 
 
@@ -277,10 +277,10 @@ class Sample(NamedTuple):
 
     run: Callable[[], None]
     commands: int
-    close: Callable[[], None] = _nothing
+    close: Callable[[], None] = _do_nothing
 
 
-def _encode(count: int) -> Sample:
+def _prepare_encode(count: int) -> Sample:
     value = VALUE
     keys = [f"key{n % KEYS:06}" for n in range(count)]
 
@@ -307,7 +307,7 @@ def _encode(count: int) -> Sample:
     return Sample(run, count)
 
 
-def _decode(count: int) -> Sample:
+def _prepare_decode(count: int) -> Sample:
     records = Group().puts(count)
 
     def run() -> None:
@@ -317,7 +317,7 @@ def _decode(count: int) -> Sample:
     return Sample(run, count)
 
 
-def _applied(size: int, *, decoded: bool) -> Callable[[int], Sample]:
+def _make_apply_step(size: int, *, decoded: bool) -> Callable[[int], Sample]:
     def prepare(count: int) -> Sample:
         group = Group()
         group.applier.apply(encode_entry(1000, group.puts(KEYS)))
@@ -325,20 +325,20 @@ def _applied(size: int, *, decoded: bool) -> Callable[[int], Sample]:
         records = group.puts(count)
         entries = [
             (encode_entry(1000, part), [*map(decode_record, part)] if decoded else None)
-            for part in (records[at : at + size] for at in range(0, count, size))
+            for part in (records[start : start + size] for start in range(0, count, size))
         ]
 
         def run() -> None:
             apply = group.applier.apply
-            for entry, known in entries:
-                apply(entry, known)
+            for entry, decoded_records in entries:
+                apply(entry, decoded_records)
 
         return Sample(run, count)
 
     return prepare
 
 
-def _applied_batches(size: int) -> Callable[[int], Sample]:
+def _make_apply_batches_step(size: int) -> Callable[[int], Sample]:
     """Returns a function that prepares the step of applying batches of ``size`` puts, each in its own
     entry."""
 
@@ -346,7 +346,7 @@ def _applied_batches(size: int) -> Callable[[int], Sample]:
         group = Group()
         group.applier.apply(encode_entry(1000, group.puts(KEYS)))
         group.flush()
-        entries = [encode_entry(1000, [record]) for record in group.session.batches(count, size)]
+        entries = [encode_entry(1000, [record]) for record in group.session.encode_put_batches(count, size)]
 
         def run() -> None:
             for entry in entries:
@@ -357,14 +357,14 @@ def _applied_batches(size: int) -> Callable[[int], Sample]:
     return prepare
 
 
-def _replayed(records: Callable[[Session, int], list[bytes]]) -> Callable[[int], Sample]:
-    """Returns a function that prepares the step of applying the commands that ``records`` builds, such as
-    those of a counter, a queue or a lock."""
+def _make_apply_records_step(make_records: Callable[[Session, int], list[bytes]]) -> Callable[[int], Sample]:
+    """Returns a function that prepares the step of applying the commands that ``make_records`` builds, such
+    as those of a counter, a queue or a lock."""
 
     def prepare(count: int) -> Sample:
         group = Group()
-        found = records(group.session, count)
-        entries = [encode_entry(1000, found[at : at + 4]) for at in range(0, count, 4)]
+        encoded = make_records(group.session, count)
+        entries = [encode_entry(1000, encoded[start : start + 4]) for start in range(0, count, 4)]
 
         def run() -> None:
             for entry in entries:
@@ -376,18 +376,18 @@ def _replayed(records: Callable[[Session, int], list[bytes]]) -> Callable[[int],
     return prepare
 
 
-def _flushed(count: int) -> Sample:
+def _prepare_apply_and_flush(count: int) -> Sample:
     group = Group()
     group.applier.apply(encode_entry(1000, group.puts(KEYS)))
     group.flush()
     records = group.puts(count)
-    entries = [encode_entry(1000, records[at : at + 4]) for at in range(0, count, 4)]
+    entries = [encode_entry(1000, records[start : start + 4]) for start in range(0, count, 4)]
 
     def run() -> None:
         applier = group.applier
-        for at, entry in enumerate(entries):
+        for index, entry in enumerate(entries):
             applier.apply(entry)
-            if at % (FLUSH_EVERY // 4) == 0:
+            if index % (FLUSH_EVERY // 4) == 0:
                 group.flush()
 
     return Sample(run, count)
@@ -404,7 +404,7 @@ class FakeNode:
         self._protocol = Connection(Role.NODE)
         self._revision = 10
         self._entry = encode_answer(Code.OK, 10, bytes(ENTRY_HEADER.size) + encode_value(VALUE))
-        self._said: list[bytes] = []
+        self._outbox: list[bytes] = []
         self._receiver: trio.lowlevel.Task | None = None
         node = NodeInfo(NodeId(1), "n1", ADDRESS, ADDRESS, bytes(16))
         groups = {GroupId(n): GroupInfo(GroupId(n), ((1, node.id),)) for n in range(1, GROUPS + 1)}
@@ -424,7 +424,7 @@ class FakeNode:
     def send(self, data: bytes) -> bool:
         """Takes the client's bytes, and answers them."""
         for kind, payload in self._protocol.receive(data):
-            self._said.append(self._protocol.sending(self._answer(kind, payload)))
+            self._outbox.append(self._protocol.prepare_send(self._answer(kind, payload)))
         if self._receiver is not None:
             receiver, self._receiver = self._receiver, None
             trio.lowlevel.reschedule(receiver)
@@ -441,11 +441,11 @@ class FakeNode:
             return encode_control(FrameKind.MAP, [], self._map)
         if kind == FrameKind.OPS:
             return encode_answers(
-                [(request, self._outcome(record)) for request, _, record in decode_requests(payload)]
+                [(request, self._answer_record(record)) for request, _, record in decode_requests(payload)]
             )
         return encode_control(FrameKind.LEADERS, [])
 
-    def _outcome(self, record: bytes) -> bytes:
+    def _answer_record(self, record: bytes) -> bytes:
         if record[0] == Kind.BATCH:
             (count,) = _COUNT.unpack_from(record, COMMAND_HEADER.size - _COUNT.size)
             first, self._revision = self._revision + 1, self._revision + count
@@ -459,14 +459,14 @@ class FakeNode:
 
     async def receive(self) -> bytes:
         """Waits for answers."""
-        if self._said:
+        if self._outbox:
             await trio.lowlevel.checkpoint()
-        while not self._said:
+        while not self._outbox:
             self._receiver = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.SUCCEEDED)
-        said = b"".join(self._said)
-        self._said.clear()
-        return said
+        data = b"".join(self._outbox)
+        self._outbox.clear()
+        return data
 
     async def receive_into(self, take: Callable[[bytes], bool]) -> None:
         """Hands answers to ``take`` until it returns False."""
@@ -481,33 +481,33 @@ class FakeNode:
         """Returns at once, because this link never has unsent data."""
         await trio.lowlevel.checkpoint()
 
-    def finish(self) -> None:
+    def mark_restore_done(self) -> None:
         """Does nothing."""
 
     def close(self) -> None:
         """Does nothing."""
 
 
-def _called(callers: int, *, reads: bool = False) -> Callable[[int], Sample]:
+def _make_client_step(callers: int, *, reads: bool = False) -> Callable[[int], Sample]:
     """Returns a function that prepares the step in which ``callers`` tasks of one client put or get, answered
     by :class:`FakeNode`."""
 
     async def dial(address: str) -> FakeNode:
         return FakeNode()
 
-    async def caller(method: Callable[..., Any], at: int, count: int) -> None:
-        for n in range(at, count, callers):
+    async def run_caller(method: Callable[..., Any], caller_index: int, count: int) -> None:
+        for n in range(caller_index, count, callers):
             await method(f"key{n % KEYS:06}", VALUE)
 
-    async def calls(count: int) -> None:
+    async def run_client(count: int) -> None:
         async with attach([ADDRESS], dial, name="micro") as client:
             entries = client.map("map")
             await entries.put("first", VALUE)
             async with trio.open_nursery() as nursery:
-                for at in range(callers):
-                    nursery.start_soon(caller, entries.get if reads else entries.put, at, count)
+                for index in range(callers):
+                    nursery.start_soon(run_caller, entries.get if reads else entries.put, index, count)
 
-    return lambda count: Sample(lambda: trio.run(calls, count), count)
+    return lambda count: Sample(lambda: trio.run(run_client, count), count)
 
 
 class SingleNode:
@@ -548,15 +548,15 @@ class SingleNode:
     def round(self, send: Callable[[Effects], object] = lambda effects: None) -> Effects:
         """Runs one round, and returns its final effects. ``send`` receives the effects that are emitted
         before the round ends."""
-        effects = self.engine.round(partial(self._sync_before, send))
+        effects = self.engine.round(partial(self._sync_and_send, send))
         self._sync(effects)
         return effects
 
     @staticmethod
-    def _keep(frames: list[bytes], effects: Effects) -> None:
+    def _collect_frames(frames: list[bytes], effects: Effects) -> None:
         frames += effects.clients.get(1, [])
 
-    def _sync_before(self, send: Callable[[Effects], object], effects: Effects) -> None:
+    def _sync_and_send(self, send: Callable[[Effects], object], effects: Effects) -> None:
         self._sync(effects)
         send(effects)
 
@@ -572,7 +572,7 @@ class SingleNode:
         self.engine.client_frame(1, FrameKind.OPS, encode_requests(requests)[HEADER_BYTES:])
         frames: list[bytes] = []
         for _ in range(8):
-            frames += self.round(partial(self._keep, frames)).clients.get(1, [])
+            frames += self.round(partial(self._collect_frames, frames)).clients.get(1, [])
             if frames:
                 break
         return [answer for frame in frames for _, answer in decode_answers(frame[HEADER_BYTES:])]
@@ -585,9 +585,9 @@ class SingleNode:
         return Session(lambda record: self.ask([record])[0], salt=shard_map.salt)
 
 
-def _asked(node: SingleNode, records: Sequence[bytes], in_frame: int, count: int) -> Sample:
-    """Returns a sample that sends ``records`` to a node, ``in_frame`` in each frame."""
-    frames = [records[at : at + in_frame] for at in range(0, len(records), in_frame)]
+def _make_request_sample(node: SingleNode, records: Sequence[bytes], per_frame: int, count: int) -> Sample:
+    """Returns a sample that sends ``records`` to a node, ``per_frame`` in each frame."""
+    frames = [records[start : start + per_frame] for start in range(0, len(records), per_frame)]
 
     def run() -> None:
         for frame in frames:
@@ -596,52 +596,52 @@ def _asked(node: SingleNode, records: Sequence[bytes], in_frame: int, count: int
     return Sample(run, count)
 
 
-def _rounds(size: int, *, joined: bool = False) -> Callable[[int], Sample]:
+def _make_write_rounds_step(size: int, *, joined: bool = False) -> Callable[[int], Sample]:
     """Returns a function that prepares rounds of a single node, with ``size`` puts in each frame. With
     ``joined``, the puts of a frame form one batch."""
 
     def prepare(count: int) -> Sample:
         node = SingleNode()
         session = node.session()
-        records = session.batches(count, size) if joined else session.puts(count)
-        return _asked(node, records, 1 if joined else size, count)
+        records = session.encode_put_batches(count, size) if joined else session.encode_puts(count)
+        return _make_request_sample(node, records, 1 if joined else size, count)
 
     return prepare
 
 
-def _reads(size: int) -> Callable[[int], Sample]:
+def _make_read_rounds_step(size: int) -> Callable[[int], Sample]:
     """Returns a function that prepares rounds of a single node, with ``size`` reads in each frame."""
 
     def prepare(count: int) -> Sample:
         node = SingleNode()
         session = node.session()
-        for record in session.puts(min(count, KEYS)):
+        for record in session.encode_puts(min(count, KEYS)):
             node.ask([record])
-        return _asked(node, session.gets(count), size, count)
+        return _make_request_sample(node, session.encode_gets(count), size, count)
 
     return prepare
 
 
 STEPS: Final[Mapping[str, Callable[[int], Sample]]] = {
-    "encode": _encode,
-    "decode": _decode,
-    "apply, entries of 1": _applied(1, decoded=False),
-    "apply, entries of 4": _applied(4, decoded=False),
-    "apply, entries of 16": _applied(16, decoded=False),
-    "apply, batches of 16": _applied_batches(16),
-    "apply, entries of 4, decoded": _applied(4, decoded=True),
-    "apply and flush, entries of 4": _flushed,
-    "apply, a counter's increments": _replayed(Session.increments),
-    "apply, a queue's offers and polls": _replayed(Session.queued),
-    "apply, a lock acquired and released": _replayed(Session.locked),
-    "rounds of a node alone, 1 a frame": _rounds(1),
-    "rounds of a node alone, 16 a frame": _rounds(16),
-    "rounds of a node alone, batches of 16": _rounds(16, joined=True),
-    "rounds of a node alone, 1 read a frame": _reads(1),
-    "rounds of a node alone, 16 reads a frame": _reads(16),
-    "call of a client, 1 caller": _called(1),
-    "call of a client, 16 callers": _called(16),
-    "call of a client, 256 callers": _called(256),
-    "read of a client, 256 callers": _called(256, reads=True),
+    "encode": _prepare_encode,
+    "decode": _prepare_decode,
+    "apply, entries of 1": _make_apply_step(1, decoded=False),
+    "apply, entries of 4": _make_apply_step(4, decoded=False),
+    "apply, entries of 16": _make_apply_step(16, decoded=False),
+    "apply, batches of 16": _make_apply_batches_step(16),
+    "apply, entries of 4, decoded": _make_apply_step(4, decoded=True),
+    "apply and flush, entries of 4": _prepare_apply_and_flush,
+    "apply, a counter's increments": _make_apply_records_step(Session.encode_increments),
+    "apply, a queue's offers and polls": _make_apply_records_step(Session.encode_offers_and_polls),
+    "apply, a lock acquired and released": _make_apply_records_step(Session.encode_lock_cycles),
+    "rounds of a node alone, 1 a frame": _make_write_rounds_step(1),
+    "rounds of a node alone, 16 a frame": _make_write_rounds_step(16),
+    "rounds of a node alone, batches of 16": _make_write_rounds_step(16, joined=True),
+    "rounds of a node alone, 1 read a frame": _make_read_rounds_step(1),
+    "rounds of a node alone, 16 reads a frame": _make_read_rounds_step(16),
+    "call of a client, 1 caller": _make_client_step(1),
+    "call of a client, 16 callers": _make_client_step(16),
+    "call of a client, 256 callers": _make_client_step(256),
+    "read of a client, 256 callers": _make_client_step(256, reads=True),
 }
 """The steps by name. Each function prepares a sample with a given number of commands."""

@@ -9,20 +9,20 @@ from typing import Final
 from quorate.router.client.client import Client
 
 
-async def _hold(block: AbstractAsyncContextManager[object]) -> None:
+async def _enter_and_exit(block: AbstractAsyncContextManager[object]) -> None:
     async with block:
         pass
 
 
 async def _join(client: Client, name: str) -> None:
-    await _hold(await client.group(name).join("member"))
+    await _enter_and_exit(await client.group(name).join("member"))
 
 
 USES: Final[dict[str, Callable[[Client, str], Awaitable[object]]]] = {
-    "lock": lambda client, name: _hold(client.lock(name)),
-    "read_write_lock": lambda client, name: _hold(client.read_write_lock(name).write()),
-    "election": lambda client, name: _hold(client.election(name).campaign()),
-    "semaphore": lambda client, name: _hold(client.semaphore(name, permits=2)),
+    "lock": lambda client, name: _enter_and_exit(client.lock(name)),
+    "read_write_lock": lambda client, name: _enter_and_exit(client.read_write_lock(name).write()),
+    "election": lambda client, name: _enter_and_exit(client.election(name).campaign()),
+    "semaphore": lambda client, name: _enter_and_exit(client.semaphore(name, permits=2)),
     "group": _join,
     "barrier": lambda client, name: client.barrier(name, parties=1).wait(),
     "latch": lambda client, name: client.latch(name, count=1).count_down(),

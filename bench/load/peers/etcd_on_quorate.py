@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from quorate.bench.harness.etcd import go_client_version
-from quorate.bench.load.peers.catalog import ETCD_NATIVE_WORKLOADS, ETCD_NOTE, GO_PROGRAM, etcd_command
+from quorate.bench.load.peers.catalog import CHECK_GO_PROGRAM, ETCD_NATIVE_WORKLOADS, ETCD_NOTE, etcd_command
 from quorate.bench.load.runs.options import NATIVE_OPTIONS
 from quorate.bench.load.runs.quorate_subject import ANSWER_SECONDS, DevCluster, QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
@@ -28,14 +28,14 @@ class EtcdCluster(DevCluster):
     def target(self) -> str:
         """The addresses of the etcd API, separated by commas. The leader of the group with the keys comes
         first."""
-        leader = trio.run(_leader, super().target)
+        leader = trio.run(_find_leader, super().target)
         return ",".join(sorted(self.etcd_addresses, key=lambda address: address != self._address_of(leader)))
 
     def _address_of(self, node: str) -> str:
         return self.etcd_addresses[int(node.removeprefix("n")) - 1]
 
 
-async def _leader(url: str) -> str:
+async def _find_leader(url: str) -> str:
     """The name of the node that leads the group with the keys."""
     with trio.fail_after(ANSWER_SECONDS):
         async with connect(url, tls=parse_url(url).tls) as client:
@@ -50,9 +50,9 @@ async def _leader(url: str) -> str:
 class QuorateEtcd(QuorateSubject):
     """A cluster of ``quorate dev --etcd``, loaded through etcd's Go client."""
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         """Why the load generator cannot run; None if it can."""
-        return GO_PROGRAM()
+        return CHECK_GO_PROGRAM()
 
     def version(self) -> str:
         """The versions of server and client."""

@@ -8,33 +8,35 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.harness.etcd import NATIVE, go_client_version, start_etcd
+from quorate.bench.harness.etcd import NATIVE_PEERS_DIR, go_client_version, start_etcd
 from quorate.bench.load.peers import catalog, installing
 from quorate.bench.load.runs.options import NATIVE_OPTIONS
 from quorate.bench.load.runs.quorate_subject import DevCluster, QuorateSubject
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.subjects import Cluster, Subject
-from quorate.bench.load.runs.workloads import HOLDING
+from quorate.bench.load.runs.workloads import HOLDING_WORKLOADS
 
-_LOAD: Final = NATIVE / "quorate-load"
-_MEMBER: Final = NATIVE / "etcd-member"
-_HOW: Final = f"install Go and, in a checkout, {installing.HOW_CLIENTS}"
+_LOAD_PROGRAM: Final = NATIVE_PEERS_DIR / "quorate-load"
+_ETCD_SERVER: Final = NATIVE_PEERS_DIR / "etcd-member"
+_INSTALL_HINT: Final = f"install Go and, in a checkout, {installing.INSTALL_CLIENTS_HINT}"
 _WORKLOADS: Final = frozenset({"write", "read", "lock", "lock-contended"})
 
 
 class QuorateGo(QuorateSubject):
     """A cluster of ``quorate dev``, loaded through Quorate's Go client."""
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         """Why the load generator cannot run; None if it can."""
-        return installing.file(_LOAD, "Quorate's load generator in Go is not built", _HOW)()
+        return installing.make_file_check(
+            _LOAD_PROGRAM, "Quorate's load generator in Go is not built", _INSTALL_HINT
+        )()
 
     def _command(self, cluster: Cluster, arguments: LoaderArguments) -> list[str]:
         assert isinstance(cluster, DevCluster)
         if self.grpc:
             arguments = replace(arguments, target=f"quorate+grpc://{','.join(cluster.grpc_addresses)}")
         program = Path(sys.executable).with_name("quorate")
-        return [str(_LOAD), "--program", str(program), *catalog.native_options(arguments)]
+        return [str(_LOAD_PROGRAM), "--program", str(program), *catalog.native_options(arguments)]
 
 
 GO_CLIENTS: Final[tuple[Subject, ...]] = (
@@ -58,12 +60,15 @@ GO_CLIENTS: Final[tuple[Subject, ...]] = (
         name="etcd36-native",
         title="etcd 3.6 (Go)",
         server="etcd36",
-        workloads=catalog.ETCD_NATIVE_WORKLOADS | HOLDING,
+        workloads=catalog.ETCD_NATIVE_WORKLOADS | HOLDING_WORKLOADS,
         note=f"{catalog.ETCD_NOTE}, 64 on a connection",
-        starter=partial(start_etcd, program=_MEMBER),
+        starter=partial(start_etcd, program=_ETCD_SERVER),
         command=catalog.etcd_command,
         options=NATIVE_OPTIONS,
         versions=lambda: f"etcd 3.6, {go_client_version()}",
-        lacks=installing.first(catalog.GO_PROGRAM, installing.file(_MEMBER, "etcd 3.6 is not built", _HOW)),
+        lacks=installing.first(
+            catalog.CHECK_GO_PROGRAM,
+            installing.make_file_check(_ETCD_SERVER, "etcd 3.6 is not built", _INSTALL_HINT),
+        ),
     ),
 )

@@ -9,37 +9,37 @@ from typing import Final
 
 from quorate.bench.harness.launcher import find_program
 
-HOW: Final = "run `make install-peers` as root"
-HOW_CLIENTS: Final = "run `make install-peers`"
+INSTALL_SERVERS_HINT: Final = "run `make install-peers` as root"
+INSTALL_CLIENTS_HINT: Final = "run `make install-peers`"
 
-Missing = Callable[[], str | None]
+InstallCheck = Callable[[], str | None]
 """A check that returns why something cannot be used and what to install, or None if it can be used."""
 
 
-def program(name: str, package: str) -> Missing:
+def make_program_check(name: str, package: str) -> InstallCheck:
     """Returns a check that the server program ``name`` is installed. ``package`` is its Debian package."""
-    reason = f"{name} is not installed: {HOW}, or `apt-get install {package}`"
+    reason = f"{name} is not installed: {INSTALL_SERVERS_HINT}, or `apt-get install {package}`"
     return lambda: reason if find_program(name) is None else None
 
 
-def module(name: str, package: str) -> Missing:
+def make_module_check(name: str, package: str) -> InstallCheck:
     """Returns a check that the Python module ``name`` is installed. The check does not import it."""
-    reason = f"the Python package {package} is not installed: {HOW_CLIENTS}"
+    reason = f"the Python package {package} is not installed: {INSTALL_CLIENTS_HINT}"
     return lambda: reason if util.find_spec(name) is None else None
 
 
-def file(path: Path, what: str, how: str = HOW_CLIENTS) -> Missing:
+def make_file_check(path: Path, what: str, how: str = INSTALL_CLIENTS_HINT) -> InstallCheck:
     """Returns a check that a built or packaged file exists. ``what`` states the problem, and ``how`` the
     remedy."""
     return lambda: None if path.exists() else f"{what} ({path}): {how}"
 
 
-def first(*all_missing: Missing) -> Missing:
+def first(*all_missing: InstallCheck) -> InstallCheck:
     """Returns a check that runs the given checks in order, and reports the first problem, if any."""
-    return lambda: next((reason for one in all_missing if (reason := one()) is not None), None)
+    return lambda: next((reason for check in all_missing if (reason := check()) is not None), None)
 
 
-def versions(server: Callable[[], str], *packages: str) -> Callable[[], str]:
+def make_version_getter(server: Callable[[], str], *packages: str) -> Callable[[], str]:
     """Returns a function that lists the versions of a server and of Python packages: ``etcd 3.4.23, aetcd
     1.0.0``."""
     return lambda: ", ".join(filter(None, [server(), *map(_package_version, packages)]))

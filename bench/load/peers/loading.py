@@ -15,9 +15,9 @@ from typing import Final
 import anyio
 
 from quorate.bench.load.runs import fanout, recovery
-from quorate.bench.load.runs.choices import recorder
+from quorate.bench.load.runs.choices import make_recorder
 from quorate.bench.load.runs.loops import GRACE_SECONDS, Failures, Operation
-from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace, Seen, print_begun
+from quorate.bench.load.runs.recording import CallTally, LoaderArguments, LoadFailed, Pace, print_begun
 from quorate.bench.load.runs.results import Load
 
 Call = Callable[[], object]
@@ -35,53 +35,55 @@ def measure_threads(
     if arguments.warm_up:
         _drive_threads(calls, arguments.shape.rate, arguments.warm_up, failures)
     begun()
-    return _drive_threads(calls, arguments.shape.rate, arguments.seconds, failures).load()
+    return _drive_threads(calls, arguments.shape.rate, arguments.seconds, failures).to_load()
 
 
-def _drive_threads(calls: Sequence[Call], rate: float | None, seconds: float, failures: Failures) -> Seen:
-    lead = 0.0 if rate is None else THREAD_START_SECONDS * len(calls)
-    cpu, began = time.process_time(), perf_counter() + lead
-    seen, pace, broken = Seen(), Pace(rate, began, seconds), list[BaseException]()
+def _drive_threads(
+    calls: Sequence[Call], rate: float | None, seconds: float, failures: Failures
+) -> CallTally:
+    start_delay = 0.0 if rate is None else THREAD_START_SECONDS * len(calls)
+    cpu, began = time.process_time(), perf_counter() + start_delay
+    tally, pace, thread_errors = CallTally(), Pace(rate, began, seconds), list[BaseException]()
 
     def repeat(call: Call) -> None:
         try:
-            _repeat(call, pace, seen, failures)
+            _repeat(call, pace, tally, failures)
         except BaseException as error:
-            broken.append(error)
+            thread_errors.append(error)
 
     threads = [threading.Thread(target=repeat, args=(call,), daemon=True) for call in calls]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(max(pace.end + GRACE_SECONDS - perf_counter(), 0.0))
-    if broken:
-        raise broken[0]
+    if thread_errors:
+        raise thread_errors[0]
     if any(thread.is_alive() for thread in threads):
         raise LoadFailed(f"calls were not answered within {GRACE_SECONDS:.0f} s after the measurement")
-    seen.seconds, seen.cpu_seconds = perf_counter() - began, time.process_time() - cpu
-    seen.given_up = pace.given_up
-    return seen
+    tally.seconds, tally.cpu_seconds = perf_counter() - began, time.process_time() - cpu
+    tally.given_up = pace.given_up
+    return tally
 
 
-def _repeat(call: Call, pace: Pace, seen: Seen, failures: Failures) -> None:
-    record, now = recorder(call, seen), perf_counter()
+def _repeat(call: Call, pace: Pace, tally: CallTally, failures: Failures) -> None:
+    record, now = make_recorder(call, tally), perf_counter()
     while (due := pace.next(now)) is not None:
         if due > now:
             time.sleep(due - now)
-            seen.delays.record(max(perf_counter() - due, 0.0))
-        elif pace.gives_up(now):
+            tally.delays.record(max(perf_counter() - due, 0.0))
+        elif pace.give_up_if_late(now):
             continue
         try:
             call()
         except failures as error:
-            seen.fail(error)
+            tally.record_failure(error)
             now = perf_counter()
         else:
             now = perf_counter()
             record(now - due)
 
 
-def board_of(arguments: LoaderArguments) -> fanout.Board:
+def make_board(arguments: LoaderArguments) -> fanout.Board:
     """Returns a board that records the changes that the watchers receive. Raises LoadFailed if there are
     several writers, because the board identifies a change only by its sequence number."""
     if arguments.shape.callers != 1:
@@ -101,7 +103,7 @@ async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: O
 
 
 @dataclass(frozen=True, slots=True)
-class Side:
+class RecoveryHooks:
     """The system-specific functions of the ``recovery`` workload. Their addresses are those in
     ``--target``."""
 
@@ -114,32 +116,32 @@ class Side:
     failures: Failures
 
 
-async def measure_recovery(arguments: LoaderArguments, side: Side) -> Load:
+async def measure_recovery(arguments: LoaderArguments, hooks: RecoveryHooks) -> Load:
     """Kills the leader while one caller writes, and measures the recovery. Raises LoadFailed if the server
     does not come back."""
     addresses, pids = arguments.target.split(","), arguments.pids
     if len(pids) != len(addresses):
         raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} servers, not {len(pids)}")
 
-    async def serves(at: int) -> bool:
-        return await anyio.to_thread.run_sync(affirms, side.serves, addresses[at])
+    async def is_serving(index: int) -> bool:
+        return await anyio.to_thread.run_sync(probe_server, hooks.serves, addresses[index])
 
-    leader = partial(find_leader, side.leads, addresses)
-    system = recovery.System(side.put, leader, serves, side.failures)
+    leader = partial(find_leader, hooks.leads, addresses)
+    system = recovery.System(hooks.put, leader, is_serving, hooks.failures)
     return await recovery.measure(system, arguments, print_begun)
 
 
 async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) -> int:
     """The index of the address whose server leads. Raises LoadFailed if none does."""
-    for at, address in enumerate(addresses):
-        if await anyio.to_thread.run_sync(affirms, leads, address):
-            return at
+    for index, address in enumerate(addresses):
+        if await anyio.to_thread.run_sync(probe_server, leads, address):
+            return index
     raise LoadFailed(f"none of {', '.join(addresses)} leads")
 
 
-def affirms(question: Callable[[str], bool], address: str) -> bool:
-    """Returns ``question(address)``, or False if the server at that address is unreachable."""
+def probe_server(predicate: Callable[[str], bool], address: str) -> bool:
+    """Returns ``predicate(address)``, or False if the server at that address is unreachable."""
     try:
-        return question(address)
+        return predicate(address)
     except OSError:
         return False

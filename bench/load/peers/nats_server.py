@@ -6,29 +6,31 @@ import re
 from pathlib import Path
 
 from quorate.bench.harness.launcher import find_program
-from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import Servers, ask, make_directory, node_names, said
 
 
 def start_nats(directory: Path, nodes: int) -> Servers:
     """Starts a cluster."""
     names = node_names(nodes)
-    ports = free_ports(3 * nodes)
-    clients, routes, monitors = ports[:nodes], ports[nodes : 2 * nodes], ports[2 * nodes :]
+    ports = find_free_ports(3 * nodes)
+    client_ports, route_ports, monitor_ports = ports[:nodes], ports[nodes : 2 * nodes], ports[2 * nodes :]
     servers = Servers(directory)
     for number, name in enumerate(names):
         data = make_directory(directory, name)
         file = data / "nats.conf"
         file.write_text(
-            configuration(name, data, (clients[number], monitors[number], routes[number]), routes)
+            format_configuration(
+                name, data, (client_ports[number], monitor_ports[number], route_ports[number]), route_ports
+            )
         )
         servers.start(name, [find_program("nats-server") or "nats-server", "--config", str(file)])
-    servers.wait(lambda: all(_serves(port, nodes) for port in monitors))
-    servers.addresses = [f"127.0.0.1:{port}" for port in clients]
+    servers.wait(lambda: all(_is_serving(port, nodes) for port in monitor_ports))
+    servers.addresses = [f"127.0.0.1:{port}" for port in client_ports]
     return servers
 
 
-def configuration(name: str, data: Path, ports: tuple[int, int, int], routes: list[int]) -> str:
+def format_configuration(name: str, data: Path, ports: tuple[int, int, int], routes: list[int]) -> str:
     """The configuration file of a server."""
     client, monitor, route = ports
     lines = [
@@ -43,7 +45,7 @@ def configuration(name: str, data: Path, ports: tuple[int, int, int], routes: li
     return "\n".join(lines) + "\n"
 
 
-def _serves(port: int, nodes: int) -> bool:
+def _is_serving(port: int, nodes: int) -> bool:
     """Whether JetStream answers, and whether a cluster has elected its leader. Raises OSError."""
     if ask(f"http://127.0.0.1:{port}/healthz").get("status") != "ok":
         return False
@@ -54,5 +56,5 @@ def _serves(port: int, nodes: int) -> bool:
 def nats_version() -> str:
     """Returns the server's name and version, such as ``nats-server 2.9.10``, or just ``nats-server`` if it is
     not installed."""
-    found = re.search(r"v(\d\S*)", said([find_program("nats-server") or "nats-server", "--version"]))
-    return f"nats-server {found[1]}" if found else "nats-server"
+    match = re.search(r"v(\d\S*)", said([find_program("nats-server") or "nats-server", "--version"]))
+    return f"nats-server {match[1]}" if match else "nats-server"

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.harness.launcher import find_program
-from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import CountingServers, Servers, make_directory, node_names, said
 
 JARS: Final = Path(os.environ.get("ZOOKEEPER_JARS", "/usr/share/java"))
@@ -17,34 +17,36 @@ JARS: Final = Path(os.environ.get("ZOOKEEPER_JARS", "/usr/share/java"))
 CLASSPATH: Final = f"{JARS}/zookeeper.jar:{JARS}/slf4j-simple.jar"
 HEAP: Final = "-Xmx1000m"
 """The Java heap limit, the same as in ZooKeeper's own scripts."""
-MAIN: Final = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+MAIN_CLASS: Final = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 
 
 def start_zookeeper(directory: Path, nodes: int) -> Servers:
     """Starts a cluster. Servers that are killed are restarted."""
     names = node_names(nodes)
-    ports = free_ports(3 * nodes)
-    clients = ports[:nodes]
-    servers = CountingServers(directory, zookeeper_leads, zookeeper_syncs)
+    ports = find_free_ports(3 * nodes)
+    client_ports = ports[:nodes]
+    servers = CountingServers(directory, is_zookeeper_leader, fetch_zookeeper_syncs)
     for number, name in enumerate(names):
         data = make_directory(directory, name)
         (data / "snapshots").mkdir()
         (data / "snapshots" / "myid").write_text(f"{number + 1}\n")
         file = data / "zoo.cfg"
-        file.write_text(configuration(data, clients[number], ports[nodes : 2 * nodes], ports[2 * nodes :]))
+        file.write_text(
+            configuration(data, client_ports[number], ports[nodes : 2 * nodes], ports[2 * nodes :])
+        )
         servers.start(name, command(file))
-    servers.addresses = [f"127.0.0.1:{port}" for port in clients]
-    servers.wait(lambda: all(map(zookeeper_serves, servers.addresses)))
+    servers.addresses = [f"127.0.0.1:{port}" for port in client_ports]
+    servers.wait(lambda: all(map(is_zookeeper_serving, servers.addresses)))
     servers.keep()
     return servers
 
 
-def configuration(data: Path, client: int, quorum: list[int], election: list[int]) -> str:
+def configuration(data: Path, client_port: int, quorum_ports: list[int], election_ports: list[int]) -> str:
     """The configuration file of a server."""
     lines = [
         f"dataDir={data}/snapshots",
         f"dataLogDir={data}/log",
-        f"clientPort={client}",
+        f"clientPort={client_port}",
         "clientPortAddress=127.0.0.1",
         "tickTime=2000",
         "initLimit=10",
@@ -53,10 +55,10 @@ def configuration(data: Path, client: int, quorum: list[int], election: list[int
         "admin.enableServer=false",
         "4lw.commands.whitelist=srvr,mntr",
     ]
-    if len(quorum) > 1:
+    if len(quorum_ports) > 1:
         lines += [
             f"server.{number + 1}=127.0.0.1:{ports[0]}:{ports[1]}"
-            for number, ports in enumerate(zip(quorum, election, strict=True))
+            for number, ports in enumerate(zip(quorum_ports, election_ports, strict=True))
         ]
     return "\n".join(lines) + "\n"
 
@@ -70,35 +72,35 @@ def command(file: Path) -> list[str]:
         CLASSPATH,
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-Dzookeeper.jmx.log4j.disable=true",
-        MAIN,
+        MAIN_CLASS,
         str(file),
     ]
 
 
-def zookeeper_serves(address: str) -> bool:
+def is_zookeeper_serving(address: str) -> bool:
     """Whether a server has joined the cluster. Raises OSError."""
-    return _mode(address) is not None
+    return _fetch_mode(address) is not None
 
 
-def zookeeper_leads(address: str) -> bool:
+def is_zookeeper_leader(address: str) -> bool:
     """Whether a server leads. Raises OSError."""
-    return _mode(address) in ("leader", "standalone")
+    return _fetch_mode(address) in ("leader", "standalone")
 
 
-def _mode(address: str) -> str | None:
+def _fetch_mode(address: str) -> str | None:
     """Returns a server's mode: ``leader``, ``follower`` or ``standalone``, or None if it is not serving.
     Raises OSError."""
-    found = re.search(r"^Mode: (\w+)$", _say(address, "srvr"), re.MULTILINE)
-    return found[1] if found else None
+    match = re.search(r"^Mode: (\w+)$", _send_command(address, "srvr"), re.MULTILINE)
+    return match[1] if match else None
 
 
-def zookeeper_syncs(address: str) -> int:
+def fetch_zookeeper_syncs(address: str) -> int:
     """Returns how often a server has synced its log since it started. Raises OSError."""
-    found = re.search(r"^zk_cnt_fsynctime\s+(\d+)$", _say(address, "mntr"), re.MULTILINE)
-    return int(found[1]) if found else 0
+    match = re.search(r"^zk_cnt_fsynctime\s+(\d+)$", _send_command(address, "mntr"), re.MULTILINE)
+    return int(match[1]) if match else 0
 
 
-def _say(address: str, word: str) -> str:
+def _send_command(address: str, word: str) -> str:
     """Sends one of ZooKeeper's four-letter commands, and returns the reply. Raises OSError."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=5) as connection:
@@ -110,6 +112,6 @@ def zookeeper_version() -> str:
     """Returns the versions, such as ``ZooKeeper 3.8.0, java 17.0.15``. The number is left out for a part that
     is not installed."""
     names = " ".join(path.name for path in JARS.glob("zookeeper-[0-9]*.jar"))
-    found = re.search(r"zookeeper-(\d[\d.]*\d)\.jar", names)
+    match = re.search(r"zookeeper-(\d[\d.]*\d)\.jar", names)
     java = re.search(r'version "([^"]+)"', said([find_program("java") or "java", "-version"]))
-    return f"ZooKeeper{f' {found[1]}' if found else ''}, java{f' {java[1]}' if java else ''}"
+    return f"ZooKeeper{f' {match[1]}' if match else ''}, java{f' {java[1]}' if java else ''}"

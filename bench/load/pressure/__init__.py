@@ -1,5 +1,5 @@
 """Measures a cluster under more load than it can serve."""
 
-from quorate.bench.harness.program import require
+from quorate.bench.harness.program import require_module
 
-require("pressure", "hdrh", "bench")
+require_module("pressure", "hdrh", "bench")

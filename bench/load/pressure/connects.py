@@ -18,11 +18,11 @@ UNANSWERED_MAX: Final = 500
 """The most handshakes that may be unanswered at once. At this limit, new connections are delayed."""
 ANSWER_SECONDS: Final = 30.0
 """A node must answer a HELLO within this time."""
-_KIND_AT: Final = 4
+_KIND_OFFSET: Final = 4
 """The offset of the frame kind in a frame's header."""
 
 
-class Served(NamedTuple):
+class ChurnResult(NamedTuple):
     """Measurements of connections that were opened, and closed after the handshake."""
 
     connections: int
@@ -41,68 +41,68 @@ class Dialler:
         self._addresses: Final = addresses
         self._hello: Final = encode_hello("pressure")
         self._epoll: Final = select.epoll()
-        self._greeting: Final[dict[int, tuple[socket.socket, float]]] = {}
+        self._handshakes: Final[dict[int, tuple[socket.socket, float]]] = {}
         """The connections that still wait for WELCOME, with their start times, by file descriptor."""
-        self._kept: Final[list[socket.socket]] = []
+        self._idle_sockets: Final[list[socket.socket]] = []
         self._slowest = 0.0
 
     def __enter__(self) -> Dialler:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for connected in (*self._kept, *(connected for connected, _ in self._greeting.values())):
-            connected.close()
+        for connection in (*self._idle_sockets, *(connection for connection, _ in self._handshakes.values())):
+            connection.close()
         self._epoll.close()
 
-    def keep(self, count: int) -> float:
+    def open_idle(self, count: int) -> float:
         """Opens connections as fast as the nodes take them, and leaves them open. Returns the seconds that it
         took. Raises RuntimeError."""
         return self._open(count, 0, keep=True)
 
-    def come_and_go(self, rate: float, seconds: float) -> Served:
+    def open_and_close(self, rate: float, seconds: float) -> ChurnResult:
         """Opens connections at a steady rate, and closes each after its handshake. Raises RuntimeError."""
         self._slowest, cpu, count = 0.0, time.process_time(), int(rate * seconds)
-        took = self._open(count, 1 / rate, keep=False)
-        return Served(count, took, time.process_time() - cpu, self._slowest * 1000)
+        elapsed = self._open(count, 1 / rate, keep=False)
+        return ChurnResult(count, elapsed, time.process_time() - cpu, self._slowest * 1000)
 
     def _open(self, count: int, pause: float, *, keep: bool) -> float:
         began = time.monotonic()
         opened = 0
-        while opened < count or self._greeting:
+        while opened < count or self._handshakes:
             due = began + opened * pause
-            while opened < count and due <= time.monotonic() and len(self._greeting) < UNANSWERED_MAX:
+            while opened < count and due <= time.monotonic() and len(self._handshakes) < UNANSWERED_MAX:
                 self._dial(self._addresses[opened % len(self._addresses)])
                 opened += 1
                 due += pause
-            is_waiting = opened == count or len(self._greeting) >= UNANSWERED_MAX
-            limit = ANSWER_SECONDS if is_waiting else max(due - time.monotonic(), 0)
-            answered = self._epoll.poll(limit)
-            if is_waiting and not answered:
+            is_waiting = opened == count or len(self._handshakes) >= UNANSWERED_MAX
+            timeout = ANSWER_SECONDS if is_waiting else max(due - time.monotonic(), 0)
+            ready = self._epoll.poll(timeout)
+            if is_waiting and not ready:
                 raise RuntimeError(
-                    f"{len(self._greeting)} connections had no answer for {ANSWER_SECONDS:g} s"
+                    f"{len(self._handshakes)} connections had no answer for {ANSWER_SECONDS:g} s"
                 )
-            for descriptor, _ in answered:
-                self._answered(descriptor, keep=keep)
+            for descriptor, _ in ready:
+                self._on_answer(descriptor, keep=keep)
         return time.monotonic() - began
 
     def _dial(self, address: tuple[str, int]) -> None:
         began = time.monotonic()
-        connected = socket.socket()
-        self._greeting[connected.fileno()] = connected, began
-        connected.settimeout(ANSWER_SECONDS)
-        connected.connect(address)
-        self._epoll.register(connected.fileno(), select.EPOLLIN)
-        connected.sendall(self._hello)
+        connection = socket.socket()
+        self._handshakes[connection.fileno()] = connection, began
+        connection.settimeout(ANSWER_SECONDS)
+        connection.connect(address)
+        self._epoll.register(connection.fileno(), select.EPOLLIN)
+        connection.sendall(self._hello)
 
-    def _answered(self, descriptor: int, *, keep: bool) -> None:
-        connected, began = self._greeting.pop(descriptor)
+    def _on_answer(self, descriptor: int, *, keep: bool) -> None:
+        connection, began = self._handshakes.pop(descriptor)
         self._epoll.unregister(descriptor)
-        answer = connected.recv(4096)
-        if len(answer) <= _KIND_AT or answer[_KIND_AT] != FrameKind.WELCOME:
-            connected.close()
+        answer = connection.recv(4096)
+        if len(answer) <= _KIND_OFFSET or answer[_KIND_OFFSET] != FrameKind.WELCOME:
+            connection.close()
             raise RuntimeError(f"a node refused a connection: {answer!r}")
         self._slowest = max(self._slowest, time.monotonic() - began)
         if keep:
-            self._kept.append(connected)
+            self._idle_sockets.append(connection)
         else:
-            connected.close()
+            connection.close()

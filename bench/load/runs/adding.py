@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorate.bench.load.runs.histograms import INTERVAL_DIGITS, latency_fields, sum_of
+from quorate.bench.load.runs.histograms import INTERVAL_DIGITS, latency_fields, merge_histograms
 from quorate.bench.load.runs.results import Calls, Failed, Interval, Load, Measurement, Run, Shape
 
 _OVERLAP_MIN: Final = 0.9
@@ -22,7 +22,7 @@ _OVERLAP_MIN: Final = 0.9
 
 def add_loads(loads: Sequence[Load]) -> Load:
     """Returns the sum of concurrent loads. Raises ValueError if a load has no histogram or no start time."""
-    starts = _starts(loads)
+    starts = _start_offsets(loads)
     seconds = max(start + load.seconds for start, load in zip(starts, loads, strict=True))
     reasons: Counter[str] = Counter()
     extra: defaultdict[str, float] = defaultdict(float)
@@ -48,11 +48,11 @@ def add_loads(loads: Sequence[Load]) -> Load:
         series=_add_series(loads, starts, seconds),
         warnings=list(dict.fromkeys(warning for load in loads for warning in load.warnings)),
         began_at=loads[starts.index(0)].began_at,
-        **latency_fields(sum_of(load.latencies for load in loads), 90, 99.9),
+        **latency_fields(merge_histograms(load.latencies for load in loads), 90, 99.9),
     )
 
 
-def _starts(loads: Sequence[Load]) -> list[float]:
+def _start_offsets(loads: Sequence[Load]) -> list[float]:
     """When each load began, in seconds after the first."""
     times = [load.began_at for load in loads if load.began_at is not None and load.latencies]
     if len(times) < len(loads):
@@ -61,7 +61,7 @@ def _starts(loads: Sequence[Load]) -> list[float]:
 
 
 def _add_calls(parts: Sequence[Calls]) -> Calls:
-    histogram = sum_of(part.latencies for part in parts)
+    histogram = merge_histograms(part.latencies for part in parts)
     return Calls(operations=sum(part.operations for part in parts), **latency_fields(histogram))
 
 
@@ -79,7 +79,7 @@ def _add_series(loads: Sequence[Load], starts: Sequence[float], seconds: float) 
             seconds=end - second,
             operations=sum(part.operations for part in parts),
             errors=sum(part.errors for part in parts),
-            **latency_fields(sum_of((part.latencies for part in parts), INTERVAL_DIGITS)),
+            **latency_fields(merge_histograms((part.latencies for part in parts), INTERVAL_DIGITS)),
         )
         for second, (end, parts) in enumerate(zip(ends, slots, strict=True))
     ]
@@ -91,20 +91,20 @@ def add_runs(runs: Sequence[Run]) -> Run:
     hosts = len(runs)
     steps: defaultdict[tuple[str, Shape, int], list[Load]] = defaultdict(list)
     for run in runs:
-        for measured in run.measurements:
-            steps[measured.subject, measured.shape, measured.repeat].append(measured.load)
-    failed = [replace(step, shape=_times(step.shape, hosts)) for run in runs for step in run.failed]
-    explained = {(step.subject, step.shape, step.repeat) for run in runs for step in run.failed}
+        for measurement in run.measurements:
+            steps[measurement.subject, measurement.shape, measurement.repeat].append(measurement.load)
+    failed = [replace(step, shape=_scale_shape(step.shape, hosts)) for run in runs for step in run.failed]
+    failed_steps = {(step.subject, step.shape, step.repeat) for run in runs for step in run.failed}
     measurements = []
     for (subject, shape, repeat), loads in steps.items():
-        total = _times(shape, hosts)
+        total = _scale_shape(shape, hosts)
         if len(loads) == hosts:
             try:
                 load = _add_hosts(loads)
             except ValueError as error:
                 raise ValueError(f"cannot merge {shape.workload} on {subject}: {error}") from error
             measurements.append(Measurement(subject=subject, shape=total, repeat=repeat, load=load))
-        elif (subject, shape, repeat) not in explained:
+        elif (subject, shape, repeat) not in failed_steps:
             reason = f"only {len(loads)} of {hosts} hosts measured it"
             failed.append(Failed(subject=subject, shape=total, repeat=repeat, reason=reason))
     if not measurements:
@@ -113,7 +113,7 @@ def add_runs(runs: Sequence[Run]) -> Run:
 
 
 def _add_hosts(loads: Sequence[Load]) -> Load:
-    starts = _starts(loads)
+    starts = _start_offsets(loads)
     if len({(load.began_at, load.latencies) for load in loads}) < len(loads):
         raise ValueError("the same result is given twice; name each host's file once")
     overlap = min(start + load.seconds for start, load in zip(starts, loads, strict=True)) - max(starts)
@@ -128,7 +128,7 @@ def _add_hosts(loads: Sequence[Load]) -> Load:
     return total
 
 
-def _times(shape: Shape, hosts: int) -> Shape:
+def _scale_shape(shape: Shape, hosts: int) -> Shape:
     """Returns the combined shape of ``hosts`` hosts that each run ``shape``. ``clients=1`` is not multiplied,
     because it means one client in each process."""
     return replace(

@@ -32,40 +32,41 @@ async def fill_backlog(
 ) -> AsyncIterator[list[Operation]]:
     """Fills the backlog, and clears the remaining tasks when the block exits. Yields the workers' operations,
     which raise LoadFailed rather than wait for a task."""
-    jobs, preparation = client.work_queue(arguments.prefix + BACKLOG), Preparation.of(arguments)
+    jobs, preparation = client.work_queue(arguments.prefix + BACKLOG), Preparation.from_arguments(arguments)
     batch = [value_of(arguments.shape)] * SUBMIT_MAX
 
     async def fill(wanted: int) -> int:
-        with preparation.answered():
+        with preparation.expect_answer():
             size = await jobs.size()
         while size < wanted:
             await preparation.call(partial(jobs.submit_many, batch))
             size += len(batch)
         return size
 
-    left = await fill(TASKS_WAITING)
-    with preparation.answered(after=TRIAL_SECONDS):
-        rate = await _measure_rate(workers, left)
-    left = await fill(TASKS_WAITING + round(MARGIN * rate * (arguments.warm_up + arguments.seconds)))
+    remaining = await fill(TASKS_WAITING)
+    with preparation.expect_answer(after=TRIAL_SECONDS):
+        rate = await _measure_rate(workers, remaining)
+    remaining = await fill(TASKS_WAITING + round(MARGIN * rate * (arguments.warm_up + arguments.seconds)))
 
     async def work(worker: Operation) -> None:
-        nonlocal left
-        if not left:
+        nonlocal remaining
+        if not remaining:
             raise LoadFailed("the backlog ran dry: the workers were far slower in the trial; measure again")
-        left -= 1
+        remaining -= 1
         await worker()
 
     yield [partial(work, worker) for worker in workers]
     await preparation.call(jobs.clear)
 
 
-async def _measure_rate(workers: Sequence[Operation], most: int) -> float:
-    """Returns the workers' tasks per second, from a short trial run that takes at most ``most`` tasks."""
+async def _measure_rate(workers: Sequence[Operation], max_tasks: int) -> float:
+    """Returns the workers' tasks per second, from a short trial run that takes at most ``max_tasks``
+    tasks."""
     began, taken = time.perf_counter(), 0
 
     async def repeat(worker: Operation) -> None:
         nonlocal taken
-        while taken < most and time.perf_counter() < began + TRIAL_SECONDS:
+        while taken < max_tasks and time.perf_counter() < began + TRIAL_SECONDS:
             taken += 1
             await worker()
 

@@ -11,7 +11,7 @@ from functools import lru_cache
 from itertools import accumulate, repeat
 from typing import Final, Generic, TypeVar
 
-from quorate.bench.load.runs.recording import Seen, key_names, value_of
+from quorate.bench.load.runs.recording import CallTally, key_names, value_of
 from quorate.bench.load.runs.results import Shape
 
 T_co = TypeVar("T_co", covariant=True)
@@ -65,7 +65,7 @@ def _random_bytes(size: int) -> bytes:
     return os.urandom(size)
 
 
-class Mixed(Generic[T_co]):
+class MixedOperation(Generic[T_co]):
     """One caller's operation in the ``mixed`` workload. Each call is randomly a read or a write, according to
     the shape's share of reads."""
 
@@ -84,15 +84,15 @@ class Mixed(Generic[T_co]):
         return self._calls[self.kind]()
 
 
-def recorder(operation: object, seen: Seen) -> Callable[[float], None]:
+def make_recorder(operation: object, tally: CallTally) -> Callable[[float], None]:
     """Returns a function that records the latency of the operation's latest call. For a mixed operation, it
     also records the latency under the call's kind."""
-    if not isinstance(operation, Mixed):
-        return seen.latencies.record
-    mixed: Mixed[object] = operation
+    if not isinstance(operation, MixedOperation):
+        return tally.latencies.record
+    mixed: MixedOperation[object] = operation
 
     def record(seconds: float) -> None:
-        seen.latencies.record(seconds)
-        seen.kinds[mixed.kind].record(seconds)
+        tally.latencies.record(seconds)
+        tally.kinds[mixed.kind].record(seconds)
 
     return record

@@ -26,14 +26,20 @@ from quorate.bench.load.runs.medians import (
     LOCKS_LOST,
     Medians,
     Spread,
-    group,
+    group_repeats,
     more_is_better,
-    turn_by_turn,
+    ratio_by_repeat,
 )
 from quorate.bench.load.runs.merging import BASE, merge
-from quorate.bench.load.runs.ratios import REPEATS_MIN, STRICT, USUAL, Ratio, unpaired
+from quorate.bench.load.runs.ratios import (
+    REPEATS_MIN,
+    STRICT_CONFIDENCE,
+    USUAL_CONFIDENCE,
+    Ratio,
+    unpaired_ratio,
+)
 from quorate.bench.load.runs.results import Run, Shape
-from quorate.bench.load.runs.shapes import order
+from quorate.bench.load.runs.shapes import shape_order
 from quorate.bench.load.runs.summary import describe_failures, describe_warnings
 from quorate.bench.load.runs.workloads import WORKLOADS
 
@@ -51,7 +57,7 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Compared:
+class FigureComparison:
     """The comparison of one metric that both sides measured."""
 
     subject: str
@@ -90,12 +96,12 @@ class Comparison:
 
     confidence: float
     """The confidence level of the intervals."""
-    lines: list[Compared] = field(default_factory=list)
+    lines: list[FigureComparison] = field(default_factory=list)
     alone: list[Unmatched] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Failures with their reasons, warnings, and other causes of a change, such as different hosts."""
 
-    def of(self, verdict: Verdict) -> list[Compared]:
+    def with_verdict(self, verdict: Verdict) -> list[FigureComparison]:
         """Returns the lines that have the given verdict."""
         return [line for line in self.lines if line.verdict is verdict]
 
@@ -105,7 +111,7 @@ def judge(
 ) -> Verdict:
     """Returns the verdict on the metric ``name``. ``ratio`` is the paired ratio if the two sides ran
     alternately; otherwise an unpaired ratio is computed."""
-    ratio = ratio or unpaired(new.values, old.values, STRICT)
+    ratio = ratio or unpaired_ratio(new.values, old.values, STRICT_CONFIDENCE)
     if min(len(old.values), len(new.values)) < REPEATS_MIN or (ratio is not None and ratio.interval is None):
         return Verdict.TOO_FEW
     if ratio is None:
@@ -119,59 +125,78 @@ def judge(
 
 def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison:
     """Compares two runs."""
-    found = Comparison(STRICT, notes=list(_differences(old, new)))
-    olds, news = _figures(old), _figures(new)
+    comparison = Comparison(STRICT_CONFIDENCE, notes=list(_describe_differences(old, new)))
+    old_figures, new_figures = _collect_figures(old), _collect_figures(new)
     if new.max_p99_ms is not None:
         # A rate search overloads the system on purpose, and a faster system is overloaded at rates that the
         # old run never tried. So failed calls at those rates do not count.
-        for key in news.keys() - olds.keys():
-            news[key].pop(FAILED.name, None)
-    for key in sorted((*olds, *(key for key in news if key not in olds)), key=_place):
-        _add(found, key, ("old", olds.get(key, {})), ("new", news.get(key, {})), threshold)
-    return found
+        for key in new_figures.keys() - old_figures.keys():
+            new_figures[key].pop(FAILED.name, None)
+    for key in sorted(
+        (*old_figures, *(key for key in new_figures if key not in old_figures)), key=_subject_sort_key
+    ):
+        _compare_load(
+            comparison, key, ("old", old_figures.get(key, {})), ("new", new_figures.get(key, {})), threshold
+        )
+    return comparison
 
 
 def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Comparison:
     """Compares ``base``, as the new side, with each other system of a run."""
-    found = Comparison(USUAL, notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note])
-    found.notes += _problems(run)
-    medians, loads = _figures(run), {(load.subject, load.shape): load for load in group(run.measurements)}
+    comparison = Comparison(
+        USUAL_CONFIDENCE, notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note]
+    )
+    comparison.notes += _describe_problems(run)
+    medians, loads = (
+        _collect_figures(run),
+        {(load.subject, load.shape): load for load in group_repeats(run.measurements)},
+    )
     for peer in dict.fromkeys(subject for subject, _ in medians if subject != base):
-        for shape in sorted({shape for subject, shape in medians if subject in (peer, base)}, key=_by_load):
+        for shape in sorted(
+            {shape for subject, shape in medians if subject in (peer, base)}, key=_shape_sort_key
+        ):
             theirs, ours = (medians.get((name, shape), {}) for name in (peer, base))
             sides = [loads[name, shape] for name in (base, peer) if (name, shape) in loads]
-            _add(found, (peer, shape), (peer, theirs), (base, ours), threshold, sides)
-    return found
+            _compare_load(comparison, (peer, shape), (peer, theirs), (base, ours), threshold, sides)
+    return comparison
 
 
-def _add(
-    found: Comparison,
+def _compare_load(
+    comparison: Comparison,
     key: tuple[str, Shape],
     old: tuple[str, dict[str, Spread]],
     new: tuple[str, dict[str, Spread]],
     threshold: float,
-    turns: Sequence[Medians] = (),
+    paired_sides: Sequence[Medians] = (),
 ) -> None:
-    """Compares the metrics of one load, and adds the results to ``found``. ``turns`` holds the new and the
-    old side if they ran alternately."""
+    """Compares the metrics of one load, and adds the results to ``comparison``. ``paired_sides`` holds the
+    new and the old side if they ran alternately."""
     subject, shape = key
-    olds, news = old[1], new[1]
-    for name, now in news.items():
+    old_figures, new_figures = old[1], new[1]
+    for name, new_spread in new_figures.items():
         if name in FAILURE_FIGURES:
-            was = olds.get(name, _NO_FAILURES)
-            if was.high or now.high or (name == LOCKS_LOST and name in olds):
-                verdict = _judge_failures(name, shape, was, now, threshold)
-                found.lines.append(Compared(subject, shape, name, was, now, verdict=verdict))
-        elif name in olds:
-            was = olds[name]
+            old_spread = old_figures.get(name, _NO_FAILURES)
+            if old_spread.high or new_spread.high or (name == LOCKS_LOST and name in old_figures):
+                verdict = _judge_failures(name, shape, old_spread, new_spread, threshold)
+                comparison.lines.append(
+                    FigureComparison(subject, shape, name, old_spread, new_spread, verdict=verdict)
+                )
+        elif name in old_figures:
+            old_spread = old_figures[name]
             ratio = (
-                turn_by_turn(turns[0], turns[1], name) if turns else unpaired(now.values, was.values, STRICT)
+                ratio_by_repeat(paired_sides[0], paired_sides[1], name)
+                if paired_sides
+                else unpaired_ratio(new_spread.values, old_spread.values, STRICT_CONFIDENCE)
             )
-            verdict = judge(name, was, now, threshold, ratio)
-            found.lines.append(Compared(subject, shape, name, was, now, verdict=verdict, ratio=ratio))
-    for (side, mine), others in ((old, news), (new, olds)):
-        if only := tuple(name for name in mine if name not in others and name not in FAILURE_FIGURES):
-            found.alone.append(Unmatched(subject, shape, side, only))
+            verdict = judge(name, old_spread, new_spread, threshold, ratio)
+            comparison.lines.append(
+                FigureComparison(subject, shape, name, old_spread, new_spread, verdict=verdict, ratio=ratio)
+            )
+    for (side, side_figures), other_figures in ((old, new_figures), (new, old_figures)):
+        if unmatched := tuple(
+            name for name in side_figures if name not in other_figures and name not in FAILURE_FIGURES
+        ):
+            comparison.alone.append(Unmatched(subject, shape, side, unmatched))
 
 
 def _judge_failures(name: str, shape: Shape, old: Spread, new: Spread, threshold: float) -> Verdict:
@@ -183,52 +208,52 @@ def _judge_failures(name: str, shape: Shape, old: Spread, new: Spread, threshold
     return Verdict.WORSE if new.mean > old.mean else Verdict.BETTER
 
 
-def _figures(run: Run) -> dict[tuple[str, Shape], dict[str, Spread]]:
+def _collect_figures(run: Run) -> dict[tuple[str, Shape], dict[str, Spread]]:
     """Returns the metrics that can be better or worse, by system and load. Loads whose repeats all failed are
     included."""
-    found = {
+    figures = {
         (load.subject, load.shape): {
             name: spread for name, spread in load.figures.items() if more_is_better(name) is not None
         }
-        for load in group(run.measurements)
+        for load in group_repeats(run.measurements)
     }
     passed = Counter((one.subject, one.shape) for one in run.measurements)
     failed = Counter((one.subject, one.shape) for one in run.failed)
     for key in passed + failed:
-        found.setdefault(key, {})[FAILED_REPEATS] = Spread((0.0,) * passed[key] + (100.0,) * failed[key])
-    return found
+        figures.setdefault(key, {})[FAILED_REPEATS] = Spread((0.0,) * passed[key] + (100.0,) * failed[key])
+    return figures
 
 
-def _problems(run: Run) -> list[str]:
+def _describe_problems(run: Run) -> list[str]:
     """The warnings and failures of a run, a line for each."""
     merged = merge([run], BASE)
     return [*describe_warnings(merged), *map(describe_failures, merged.failures)]
 
 
-def _place(key: tuple[str, Shape]) -> tuple[Any, ...]:
+def _subject_sort_key(key: tuple[str, Shape]) -> tuple[Any, ...]:
     """The sort key of a load on a system."""
-    return (key[0], *_by_load(key[1]))
+    return (key[0], *_shape_sort_key(key[1]))
 
 
-def _by_load(shape: Shape) -> tuple[Any, ...]:
-    return (shape.workload, *order(shape))
+def _shape_sort_key(shape: Shape) -> tuple[Any, ...]:
+    return (shape.workload, *shape_order(shape))
 
 
-def _differences(old: Run, new: Run) -> Iterable[str]:
+def _describe_differences(old: Run, new: Run) -> Iterable[str]:
     """Yields notes on different hosts, different versions and failures, since these can also change the
     metrics."""
-    for name, was, now in old.machine.differences(new.machine):
-        yield f"the hosts differ: {name} was {was}, now {now}"
+    for name, old_value, new_value in old.machine.differences(new.machine):
+        yield f"the hosts differ: {name} was {old_value}, now {new_value}"
     versions = {one.name: one.version for one in old.subjects}
-    for one in new.subjects:
-        was = versions.get(one.name, one.version)
-        if was != one.version:
-            yield f"{one.name}: version {was or 'unknown'} before, {one.version or 'unknown'} now"
+    for subject in new.subjects:
+        old_value = versions.get(subject.name, subject.version)
+        if old_value != subject.version:
+            yield f"{subject.name}: version {old_value or 'unknown'} before, {subject.version or 'unknown'} now"
     for side, run in (("old", old), ("new", new)):
-        yield from (f"{side}: {problem}" for problem in _problems(run))
+        yield from (f"{side}: {problem}" for problem in _describe_problems(run))
 
 
-def counts(comparison: Comparison) -> str:
+def format_verdict_counts(comparison: Comparison) -> str:
     """The number of figures with each verdict, as one line."""
-    parts: Sequence[str] = [f"{len(comparison.of(verdict))} {verdict}" for verdict in Verdict]
+    parts: Sequence[str] = [f"{len(comparison.with_verdict(verdict))} {verdict}" for verdict in Verdict]
     return f"{len(comparison.lines)} figures: {', '.join(parts)}"

@@ -27,7 +27,7 @@ td.text{min-width:11em}td.word,th.word{text-align:left}td small{color:var(--soft
 )
 
 
-class Measured(Protocol):
+class MeasuredResults(Protocol):
     """Benchmark results that record when, where and how they were measured. msgspec must be able to encode
     them."""
 
@@ -44,14 +44,14 @@ class Measured(Protocol):
         """The command line that repeats the measurement."""
 
 
-def table(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
+def render_table(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
     """Renders an HTML table from cells that are already HTML. A cell that begins with ``<t`` brings its own
     ``<td>`` or ``<th>`` tag; the others are wrapped in one."""
 
-    def row(cells: Iterable[str], tag: str) -> str:
+    def render_row(cells: Iterable[str], tag: str) -> str:
         return "<tr>" + "".join(c if c.startswith("<t") else f"<{tag}>{c}</{tag}>" for c in cells) + "</tr>"
 
-    inner = row(head, "th") + "".join(row(cells, "td") for cells in rows)
+    inner = render_row(head, "th") + "".join(render_row(cells, "td") for cells in rows)
     return f'<div class="scroll"><table>{inner}</table></div>'
 
 
@@ -70,20 +70,20 @@ def swatch(number: int) -> str:
     return f'<i style="background:{colour(number)}"></i>'
 
 
-def plots(panels: Iterable[Panel]) -> str:
+def render_plots(panels: Iterable[Panel]) -> str:
     """Renders plots in a grid, with as many in a row as fit."""
     figures = "".join(
-        f"<figure><figcaption><b>{escape(one.title)}</b>{escape(one.about)}</figcaption>{one.image}</figure>"
-        for one in panels
+        f"<figure><figcaption><b>{escape(panel.title)}</b>{escape(panel.about)}</figcaption>{panel.image}</figure>"
+        for panel in panels
     )
     return f'<div class="plots">{figures}</div>' if figures else ""
 
 
-def origin(measured: Measured) -> str:
+def render_origin(results: MeasuredResults) -> str:
     """Renders the host, the start time and the command line of a measurement as HTML."""
-    machine = measured.machine
+    machine = results.machine
     facts = (
-        f"begun {measured.began}",
+        f"begun {results.began}",
         machine.cpu,
         f"{machine.cores} cores",
         f"{machine.memory_gb:g} GB",
@@ -91,4 +91,4 @@ def origin(measured: Measured) -> str:
         f"Python {machine.python}",
         machine.disk,
     )
-    return f"<p>{escape(' · '.join(facts))}</p><pre>{escape(measured.command)}</pre>"
+    return f"<p>{escape(' · '.join(facts))}</p><pre>{escape(results.command)}</pre>"

@@ -35,14 +35,14 @@ class Board:
 
     def __init__(self, watchers: int) -> None:
         """Raises LoadFailed if the process may not open so many connections."""
-        allow_files(watchers + _MORE_FILES)
+        ensure_open_file_limit(watchers + _MORE_FILES)
         self._received: Final = [0] * watchers
-        self._watchers_at: Final = Counter({0: watchers})
+        self._watchers_by_count: Final = Counter({0: watchers})
         """For each number of received events, how many watchers have received exactly that many."""
-        self.arrived: Final = array("d")
+        self.arrival_times: Final = array("d")
         """For each event, the time at which it reached the last of the watchers."""
-        self._wanted = 0
-        self._has_wanted = anyio.Event()
+        self._awaited_count = 0
+        self._count_reached = anyio.Event()
 
     @property
     def watchers(self) -> range:
@@ -53,25 +53,25 @@ class Board:
         """Records that a watcher has received ``events`` more events."""
         before = self._received[watcher]
         self._received[watcher] = before + events
-        self._watchers_at[before + events] += 1
-        self._watchers_at[before] -= 1
-        if self._watchers_at[before]:
+        self._watchers_by_count[before + events] += 1
+        self._watchers_by_count[before] -= 1
+        if self._watchers_by_count[before]:
             return
-        del self._watchers_at[before]
-        if before > len(self.arrived):  # A slower watcher still lacks an earlier event.
+        del self._watchers_by_count[before]
+        if before > len(self.arrival_times):  # A slower watcher still lacks an earlier event.
             return
         now = time.perf_counter()
-        while len(self.arrived) not in self._watchers_at:
-            self.arrived.append(now)
-        if len(self.arrived) >= self._wanted:
-            self._has_wanted.set()
+        while len(self.arrival_times) not in self._watchers_by_count:
+            self.arrival_times.append(now)
+        if len(self.arrival_times) >= self._awaited_count:
+            self._count_reached.set()
 
     async def until(self, count: int) -> None:
         """Waits until all watchers have received ``count`` events. Raises LoadFailed if a watcher received
         more."""
-        self._wanted, self._has_wanted = count, anyio.Event()
-        if len(self.arrived) < count:
-            await self._has_wanted.wait()
+        self._awaited_count, self._count_reached = count, anyio.Event()
+        if len(self.arrival_times) < count:
+            await self._count_reached.wait()
         if max(self._received) > count:
             raise LoadFailed(f"watchers received more than the {count} events that were written")
 
@@ -93,34 +93,34 @@ async def measure(board: Board, put: Put, arguments: LoaderArguments, begun: Cal
 
 
 async def _run(board: Board, put: Put, shape: Shape, seconds: float) -> Load:
-    cpu, began, first = time.process_time(), time.perf_counter(), len(board.arrived)
+    cpu, began, first_event = time.process_time(), time.perf_counter(), len(board.arrival_times)
     pace, puts = Pace(shape.rate, began, seconds), list[tuple[int, float]]()
 
     async def write(caller: int) -> None:
-        while (begun := pace.next(time.perf_counter())) is not None:
-            if begun > (now := time.perf_counter()):
-                await anyio.sleep(begun - now)
-                begun = time.perf_counter()
-            elif pace.gives_up(now):
+        while (write_began := pace.next(time.perf_counter())) is not None:
+            if write_began > (now := time.perf_counter()):
+                await anyio.sleep(write_began - now)
+                write_began = time.perf_counter()
+            elif pace.give_up_if_late(now):
                 continue
-            puts.append((await put(caller), begun))
+            puts.append((await put(caller), write_began))
 
     async with anyio.create_task_group() as tasks:
         for caller in range(shape.callers):
             tasks.start_soon(write, caller)
     with anyio.fail_after(SETTLE_SECONDS):
-        await board.until(first + len(puts))
+        await board.until(first_event + len(puts))
     elapsed, latencies = time.perf_counter() - began, Latencies()
-    for number, (_, begun) in enumerate(sorted(puts), start=first):
-        latencies.record(board.arrived[number] - begun)
+    for number, (_, write_began) in enumerate(sorted(puts), start=first_event):
+        latencies.record(board.arrival_times[number] - write_began)
     extra = {"writes_per_s": len(puts) / elapsed}
     if pace.given_up:
         extra["given_up_calls"] = float(pace.given_up)
     operations = len(puts) * len(board.watchers)
-    return latencies.load(operations, elapsed, cpu_seconds=time.process_time() - cpu, extra=extra)
+    return latencies.to_load(operations, elapsed, cpu_seconds=time.process_time() - cpu, extra=extra)
 
 
-def allow_files(count: int) -> None:
+def ensure_open_file_limit(count: int) -> None:
     """Increases the process's open-file limit to at least ``count``. Raises LoadFailed if that is not
     permitted."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -23,7 +23,7 @@ def histogram_of(seconds: Iterable[float], digits: int = 3) -> Any:
     return histogram
 
 
-def sum_of(encoded: Iterable[str | None], digits: int = 3) -> Any:
+def merge_histograms(encoded: Iterable[str | None], digits: int = 3) -> Any:
     """Decodes histograms and returns their sum. None counts as an empty histogram. Raises ValueError if a
     histogram cannot be decoded."""
     total = histogram_of((), digits)
@@ -35,11 +35,11 @@ def sum_of(encoded: Iterable[str | None], digits: int = 3) -> Any:
     return total
 
 
-def latency_fields(histogram: Any, *more: float) -> dict[str, Any]:
+def latency_fields(histogram: Any, *extra_percentiles: float) -> dict[str, Any]:
     """Returns the result fields ``latencies``, ``p50_ms`` and ``p99_ms``, plus a field for each percentile in
-    ``more``. Returns an empty dict for an empty histogram."""
+    ``extra_percentiles``. Returns an empty dict for an empty histogram."""
     if not histogram.get_total_count():
         return {}
-    values = histogram.get_percentile_to_value_dict([50, 99, *more])
-    fields = {f"p{at:g}_ms".replace(".", ""): value / 1e3 for at, value in values.items()}
+    values = histogram.get_percentile_to_value_dict([50, 99, *extra_percentiles])
+    fields = {f"p{percentile:g}_ms".replace(".", ""): value / 1e3 for percentile, value in values.items()}
     return {"latencies": histogram.encode().decode(), **fields}

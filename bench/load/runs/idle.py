@@ -24,14 +24,14 @@ async def keep_watching(watches: Iterable[AsyncIterable[object]]) -> NoReturn:
     LoadFailed or a watch's error, in an exception group."""
     async with anyio.create_task_group() as tasks:
         for watch in watches:
-            tasks.start_soon(_follow, watch)
+            tasks.start_soon(_consume_events, watch)
         show(WATCHING)
         await anyio.wait_readable(sys.stdin.fileno())
         tasks.cancel_scope.cancel()
     raise LoadFailed("the parent process has exited")
 
 
-async def _follow(watch: AsyncIterable[object]) -> None:
+async def _consume_events(watch: AsyncIterable[object]) -> None:
     async for _ in watch:  # A watch on a follower may begin with the put that created the key.
         pass
     raise LoadFailed("a watch ended")

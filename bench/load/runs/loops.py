@@ -15,9 +15,15 @@ from typing import Final
 import anyio
 import anyio.lowlevel
 
-from quorate.bench.load.runs.choices import recorder
+from quorate.bench.load.runs.choices import make_recorder
 from quorate.bench.load.runs.progress import Tick, print_progress
-from quorate.bench.load.runs.recording import CUT_SHORT, LoaderArguments, Pace, Seen, on_interrupt
+from quorate.bench.load.runs.recording import (
+    INTERRUPTED_WARNING,
+    CallTally,
+    LoaderArguments,
+    Pace,
+    on_interrupt,
+)
 from quorate.bench.load.runs.results import Load
 from quorate.bench.load.runs.workers import send_tick, wait_for_the_others
 from quorate.primitives.errors import QuorateError
@@ -35,14 +41,14 @@ INTERRUPT_SECONDS: Final = 2.0
 BUSY_SHARE: Final = 0.9
 """A load generator counts as the bottleneck if it uses or waits for a CPU for more than this share of the
 time."""
-BUSY: Final = (
+BUSY_WARNING: Final = (
     f"the load may be the bottleneck: its process used or awaited a CPU over {BUSY_SHARE:.0%} of the time;"
     " give it more CPUs, with --processes or on other hosts"
 )
-FEW_CALLERS: Final = (
+FEW_CALLERS_WARNING: Final = (
     "over 1% of the calls waited for a free caller; unless the cluster is saturated, raise --callers"
 )
-_CHECKS_A_SECOND: Final = 4
+_CHECKS_PER_SECOND: Final = 4
 """How often a load checks for an interrupt."""
 _CLOCK_MONOTONIC: Final = 1
 """Linux's number of the clock that ``time.perf_counter`` reads."""
@@ -62,54 +68,54 @@ async def measure(
     rate = None if shape.rate is None else shape.rate / shape.processes
     # Stagger the worker processes' schedules, or else their calls would arrive in bursts.
     delay = worker / shape.rate if worker and shape.rate else 0.0
-    warm_up, measured = (Callers(operations, rate, failures) for _ in range(2))
+    warm_up, measurement = (CallerPool(operations, rate, failures) for _ in range(2))
     if worker is not None:
         await wait_for_the_others()
     if arguments.warm_up:
-        seen = await warm_up.run(arguments.warm_up)
-        for reason, _ in seen.reasons.most_common(1):
-            measured.seen.warnings.append(f"{seen.errors:,} calls failed in the warm-up: {reason}")
+        tally = await warm_up.run(arguments.warm_up)
+        for reason, _ in tally.reasons.most_common(1):
+            measurement.seen.warnings.append(f"{tally.errors:,} calls failed in the warm-up: {reason}")
     if worker is not None:
         await wait_for_the_others()
-    with on_interrupt(measured.interrupt):
+    with on_interrupt(measurement.interrupt):
         begun()
-        seen = await measured.run(arguments.seconds, _print_tick if worker is None else send_tick, delay)
+        tally = await measurement.run(arguments.seconds, _print_tick if worker is None else send_tick, delay)
         ended()
         # Computing the results can take seconds, so it runs in a thread while the clients renew their
         # sessions.
-        return await anyio.to_thread.run_sync(seen.load)
+        return await anyio.to_thread.run_sync(tally.to_load)
 
 
 def _print_tick(tick: Tick) -> None:
     print_progress([tick])
 
 
-async def drive(
+async def drive_callers(
     operations: Sequence[Operation], rate: float | None, seconds: float, failures: Failures = (QuorateError,)
-) -> Seen:
+) -> CallTally:
     """Repeats each of the operations, with one caller for each, and waits for their last answers.
 
     At a fixed rate, a call begins when it is due, whether earlier ones were answered or not. Any idle caller
     makes it. Its latency counts from when it was due, so it includes the wait for an idle caller.
     """
-    return await Callers(operations, rate, failures).run(seconds)
+    return await CallerPool(operations, rate, failures).run(seconds)
 
 
-class Callers:
-    """Runs the callers of one warm-up or measurement, as :func:`drive` describes. The run ends even if calls
-    are never answered."""
+class CallerPool:
+    """Runs the callers of one warm-up or measurement, as :func:`drive_callers` describes. The run ends even
+    if calls are never answered."""
 
     def __init__(self, operations: Sequence[Operation], rate: float | None, failures: Failures) -> None:
         self._operations: Final = operations
         self._rate: Final = rate
         self._failures: Final = failures
-        self._due: Final = DueCalls(len(operations))
+        self._due_calls: Final = DueCalls(len(operations))
         self._pace = Pace(rate, 0.0, 0.0)
         """The schedule of the calls. This placeholder is replaced when the run starts."""
-        self._begun = 0
+        self._calls_begun = 0
         """The number of calls started so far."""
         self._is_interrupted = False
-        self.seen: Final = Seen()
+        self.seen: Final = CallTally()
 
     def interrupt(self) -> None:
         """Ends the run early. A signal handler may call it."""
@@ -117,38 +123,38 @@ class Callers:
 
     async def run(
         self, seconds: float, report: Callable[[Tick], None] = lambda tick: None, delay: float = 0.0
-    ) -> Seen:
+    ) -> CallTally:
         """Makes the calls, and calls ``report`` each second. The first call is due after ``delay``."""
-        seen, due = self.seen, self._due
-        async with anyio.create_task_group() as supervised:
+        seen, due_calls = self.seen, self._due_calls
+        async with anyio.create_task_group() as tasks:
             # At a fixed rate, callers start before the first call and exit after the last answer. Starting or
             # ending a thousand tasks takes tens of milliseconds, which would otherwise count as latency.
             if self._rate is not None:
                 for operation in self._operations:
-                    supervised.start_soon(self._call_when_due, operation)
-                await due.wait_until_idle()
+                    tasks.start_soon(self._call_when_due, operation)
+                await due_calls.wait_until_idle()
             seen.began_at = datetime.now(UTC).timestamp()
-            busy, cpu, began = _busy_seconds(), time.process_time(), time.perf_counter()
+            busy_before, cpu_before, began = _busy_seconds(), time.process_time(), time.perf_counter()
             pace = self._pace = Pace(self._rate, began + delay, seconds - delay)
-            supervised.start_soon(self._supervise, pace, began, report, supervised.cancel_scope)
+            tasks.start_soon(self._supervise, pace, began, report, tasks.cancel_scope)
             if self._rate is None:
                 async with anyio.create_task_group() as callers:
                     for operation in self._operations:
                         callers.start_soon(self._repeat, operation, pace)
             else:
-                await due.schedule(pace, lambda: seen.ended + len(self._operations), seen.delays.record)
-                await due.wait_until_idle()
+                await due_calls.schedule(pace, lambda: seen.ended + len(self._operations), seen.delays.record)
+                await due_calls.wait_until_idle()
             seen.seconds = time.perf_counter() - began
-            due.close()
-            supervised.cancel_scope.cancel()
-        seen.cpu_seconds = time.process_time() - cpu
-        seen.given_up = pace.given_up + len(due.waiting)
-        if unanswered := self._begun - seen.ended:
-            seen.fail(TimeoutError("still no answer after the load had ended"), unanswered)
+            due_calls.close()
+            tasks.cancel_scope.cancel()
+        seen.cpu_seconds = time.process_time() - cpu_before
+        seen.given_up = pace.given_up + len(due_calls.waiting)
+        if unanswered := self._calls_begun - seen.ended:
+            seen.record_failure(TimeoutError("still no answer after the load had ended"), unanswered)
         warnings = {
-            CUT_SHORT: self._is_interrupted,
-            BUSY: _busy_seconds() - busy > BUSY_SHARE * max(time.perf_counter() - began, 0.5),
-            FEW_CALLERS: due.delayed > self._begun / 100 and not unanswered,
+            INTERRUPTED_WARNING: self._is_interrupted,
+            BUSY_WARNING: _busy_seconds() - busy_before > BUSY_SHARE * max(time.perf_counter() - began, 0.5),
+            FEW_CALLERS_WARNING: due_calls.delayed > self._calls_begun / 100 and not unanswered,
         }
         seen.warnings += [warning for warning, applies in warnings.items() if applies]
         return seen
@@ -157,38 +163,38 @@ class Callers:
         self, pace: Pace, began: float, report: Callable[[Tick], None], scope: anyio.CancelScope
     ) -> None:
         """Reports each second, acts on an interrupt, and cancels the calls that stay unanswered."""
-        seen, step = self.seen, 1 / _CHECKS_A_SECOND
-        reported, ended, active = 0, 0, began
+        seen, step = self.seen, 1 / _CHECKS_PER_SECOND
+        reported_second, calls_ended, active_at = 0, 0, began
         while True:
             await anyio.sleep(max(step - (time.perf_counter() - began) % step, 0.001))
             now = time.perf_counter()
-            if int(now - began) > reported:
-                reported = int(now - began)
+            if int(now - began) > reported_second:
+                reported_second = int(now - began)
                 report(seen.tick(now - began))
             if self._is_interrupted:
                 pace.end = min(pace.end, now)
-                self._due.scheduling.cancel()
-            if seen.ended > ended:
-                ended, active = seen.ended, now
-            active = max(active, min(now, pace.end))
+                self._due_calls.scheduling.cancel()
+            if seen.ended > calls_ended:
+                calls_ended, active_at = seen.ended, now
+            active_at = max(active_at, min(now, pace.end))
             grace = INTERRUPT_SECONDS if self._is_interrupted else GRACE_SECONDS
-            if now >= min(pace.end + grace, active + SILENCE_SECONDS):
+            if now >= min(pace.end + grace, active_at + SILENCE_SECONDS):
                 # Time spent waiting for answers that never came is not measured.
-                seen.seconds = active - began
+                seen.seconds = active_at - began
                 scope.cancel()
                 return
 
     async def _repeat(self, operation: Operation, pace: Pace) -> None:
-        clock, record = time.perf_counter, recorder(operation, self.seen)
+        clock, record = time.perf_counter, make_recorder(operation, self.seen)
         began = clock()
-        for _ in pace.turns:
+        for _ in pace.call_numbers:
             if began >= pace.end:
                 return
-            self._begun += 1
+            self._calls_begun += 1
             try:
                 await operation()
             except self._failures as error:
-                await self._fail(error)
+                await self._record_failure(error)
                 began = clock()
             else:
                 now = clock()
@@ -196,20 +202,20 @@ class Callers:
                 began = now
 
     async def _call_when_due(self, operation: Operation) -> None:
-        clock, record = time.perf_counter, recorder(operation, self.seen)
-        while (due := await self._due.take()) is not None:
-            if self._is_interrupted or self._pace.gives_up(clock()):
+        clock, record = time.perf_counter, make_recorder(operation, self.seen)
+        while (due := await self._due_calls.take()) is not None:
+            if self._is_interrupted or self._pace.give_up_if_late(clock()):
                 continue
-            self._begun += 1
+            self._calls_begun += 1
             try:
                 await operation()
             except self._failures as error:
-                await self._fail(error)
+                await self._record_failure(error)
             else:
                 record(clock() - due)
 
-    async def _fail(self, error: Exception) -> None:
-        self.seen.fail(error)
+    async def _record_failure(self, error: Exception) -> None:
+        self.seen.record_failure(error)
         await anyio.lowlevel.checkpoint()  # Calls that fail at once must not starve the other tasks.
 
 
@@ -237,16 +243,18 @@ class DueCalls:
         self._idle: Final[deque[anyio.Event]] = deque()
         self._is_over = False
 
-    async def schedule(self, pace: Pace, capacity: Callable[[], int], late: Callable[[float], None]) -> None:
+    async def schedule(
+        self, pace: Pace, capacity: Callable[[], int], record_delay: Callable[[float], None]
+    ) -> None:
         """Queues each call when it is due, until the last one. ``capacity`` returns how many calls could have
-        begun by now. ``late`` is called with the seconds by which each call was queued late."""
+        begun by now. ``record_delay`` is called with the seconds by which each call was queued late."""
         scheduled = 0
         with self.scheduling, closing(Alarm()) as alarm:
             while (due := pace.next(time.perf_counter())) is not None:
                 if alarm.set(due):
                     await anyio.wait_readable(alarm)
                     alarm.clear()
-                late(max(time.perf_counter() - due, 0.0))
+                record_delay(max(time.perf_counter() - due, 0.0))
                 scheduled += 1
                 self.delayed += scheduled > capacity()
                 self.waiting.append(due)
@@ -297,8 +305,8 @@ class Alarm:
 
     def __init__(self) -> None:
         self._libc: Final = ctypes.CDLL(None, use_errno=True)
-        made = self._libc.timerfd_create(_CLOCK_MONOTONIC, os.O_CLOEXEC | os.O_NONBLOCK)
-        self._fd: Final = self._checked(made)
+        descriptor = self._libc.timerfd_create(_CLOCK_MONOTONIC, os.O_CLOEXEC | os.O_NONBLOCK)
+        self._fd: Final = self._check_result(descriptor)
 
     def set(self, moment: float) -> bool:
         """Sets the alarm to ``moment``, a ``time.perf_counter`` value. Returns False if that time has already
@@ -307,7 +315,7 @@ class Alarm:
         if left_ns <= 0:  # The kernel would take 0 for "no alarm".
             return False
         timer = _Timer(_Timespec(0, 0), _Timespec(*divmod(left_ns, 1_000_000_000)))
-        self._checked(self._libc.timerfd_settime(self._fd, 0, ctypes.byref(timer), None))
+        self._check_result(self._libc.timerfd_settime(self._fd, 0, ctypes.byref(timer), None))
         return True
 
     def clear(self) -> None:
@@ -322,8 +330,8 @@ class Alarm:
         """Closes the descriptor."""
         os.close(self._fd)
 
-    def _checked(self, result: int) -> int:
+    def _check_result(self, result: int) -> int:
         if result < 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number))
+            error_code = ctypes.get_errno()
+            raise OSError(error_code, os.strerror(error_code))
         return result

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorate.bench.load.runs.ratios import Ratio, paired
+from quorate.bench.load.runs.ratios import Ratio, paired_ratio
 from quorate.bench.load.runs.results import Failed, Load, Measurement, Run, Shape, StoredRatio
 
 
@@ -25,50 +25,54 @@ class Figure(NamedTuple):
     """Extracts the metric from a measurement. Returns None if it was not measured."""
 
 
-def _per_operation(one: Measurement, amount: float | None) -> float | None:
-    return amount / one.load.operations if amount is not None and one.load.operations else None
+def _per_operation(measurement: Measurement, amount: float | None) -> float | None:
+    return (
+        amount / measurement.load.operations if amount is not None and measurement.load.operations else None
+    )
 
 
-def _servers_cpu(one: Measurement) -> float | None:
-    return _per_operation(one, one.cost.cpu_seconds * 1e6 if one.cost else None)
+def _server_cpu_us_per_op(measurement: Measurement) -> float | None:
+    return _per_operation(measurement, measurement.cost.cpu_seconds * 1e6 if measurement.cost else None)
 
 
-def _client_cpu(one: Measurement) -> float | None:
-    return _per_operation(one, one.load.cpu_seconds * 1e6 if one.load.cpu_seconds is not None else None)
+def _client_cpu_us_per_op(measurement: Measurement) -> float | None:
+    return _per_operation(
+        measurement, measurement.load.cpu_seconds * 1e6 if measurement.load.cpu_seconds is not None else None
+    )
 
 
-def _memory(one: Measurement) -> float | None:
-    return max(one.cost.resident_mb, default=None) if one.cost else None
+def _largest_node_mb(measurement: Measurement) -> float | None:
+    return max(measurement.cost.resident_mb, default=None) if measurement.cost else None
 
 
-def _written(one: Measurement) -> float | None:
-    return _per_operation(one, one.cost.written_bytes if one.cost else None)
+def _written_bytes_per_op(measurement: Measurement) -> float | None:
+    return _per_operation(measurement, measurement.cost.written_bytes if measurement.cost else None)
 
 
-def _syncs(one: Measurement) -> float | None:
-    return _per_operation(one, one.cost.syncs if one.cost else None)
+def _syncs_per_op(measurement: Measurement) -> float | None:
+    return _per_operation(measurement, measurement.cost.syncs if measurement.cost else None)
 
 
-def _failed(one: Measurement) -> float:
-    failed = one.load.errors + one.load.extra.get("given_up_calls", 0.0)
-    calls = one.load.operations + failed
+def _failed_percent(measurement: Measurement) -> float:
+    failed = measurement.load.errors + measurement.load.extra.get("given_up_calls", 0.0)
+    calls = measurement.load.operations + failed
     return 100 * failed / calls if calls else 0.0
 
 
 THROUGHPUT: Final = Figure("ops/s", True, lambda one: one.rate)
 P50: Final = Figure("p50 ms", False, lambda one: one.load.p50_ms)
 P99: Final = Figure("p99 ms", False, lambda one: one.load.p99_ms)
-SERVER_CPU: Final = Figure("servers' CPU µs/op", False, _servers_cpu)
-CLIENT_CPU: Final = Figure("client's CPU µs/op", False, _client_cpu)
-MEMORY: Final = Figure("memory MB of the largest node", False, _memory)
+SERVER_CPU: Final = Figure("servers' CPU µs/op", False, _server_cpu_us_per_op)
+CLIENT_CPU: Final = Figure("client's CPU µs/op", False, _client_cpu_us_per_op)
+MEMORY: Final = Figure("memory MB of the largest node", False, _largest_node_mb)
 CLIENT_MEMORY: Final = Figure("memory MB of the client", False, lambda one: one.load.peak_mb)
-WRITTEN: Final = Figure("bytes written/op", False, _written)
-SYNCS: Final = Figure("syncs/op", False, _syncs)
-FAILED: Final = Figure("failed %", False, _failed)
+WRITTEN: Final = Figure("bytes written/op", False, _written_bytes_per_op)
+SYNCS: Final = Figure("syncs/op", False, _syncs_per_op)
+FAILED: Final = Figure("failed %", False, _failed_percent)
 
 FIGURES: Final = (THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED)
 """The metrics that every workload has. Some loads report others in addition."""
-LATE: Final = "load's own delay, p99 ms"
+GENERATOR_DELAY: Final = "load's own delay, p99 ms"
 """The name of the metric for how late the load generator starts calls. It says nothing about the measured
 system, so it gets no verdict."""
 BETTER: Final = "better"
@@ -77,7 +81,7 @@ FAILED_REPEATS: Final = "failed repeats %"
 LOCKS_LOST: Final = "locks_lost"
 FAILURE_FIGURES: Final = (FAILED_REPEATS, FAILED.name, LOCKS_LOST)
 """The names of the metrics for which a single bad repeat matters, so that a median would mislead."""
-_ENDINGS: Final = {
+_MORE_IS_BETTER_BY_SUFFIX: Final = {
     "_per_s": True,
     "_s": False,
     "_ms": False,
@@ -142,38 +146,45 @@ class Medians:
         return None if spread is None else spread.median
 
 
-def group(measurements: Iterable[Measurement]) -> list[Medians]:
+def group_repeats(measurements: Iterable[Measurement]) -> list[Medians]:
     """Groups the repeats of each load on each system, in the order of their first measurements."""
-    found: dict[tuple[str, Shape], list[Measurement]] = {}
-    for one in measurements:
-        found.setdefault((one.subject, one.shape), []).append(one)
-    return [Medians(subject, shape, tuple(ones), _spreads(ones)) for (subject, shape), ones in found.items()]
+    repeats_by_load: dict[tuple[str, Shape], list[Measurement]] = {}
+    for measurement in measurements:
+        repeats_by_load.setdefault((measurement.subject, measurement.shape), []).append(measurement)
+    return [
+        Medians(subject, shape, tuple(repeats), _collect_spreads(repeats))
+        for (subject, shape), repeats in repeats_by_load.items()
+    ]
 
 
-def _spreads(measurements: Iterable[Measurement]) -> dict[str, Spread]:
+def _collect_spreads(measurements: Iterable[Measurement]) -> dict[str, Spread]:
     values: dict[str, list[float]] = {}
-    for one in measurements:
-        for name, value in _figures_of(one).items():
+    for measurement in measurements:
+        for name, value in _figures_of(measurement).items():
             values.setdefault(name, []).append(value)
-    return {name: Spread(tuple(sorted(found))) for name, found in values.items()}
+    return {name: Spread(tuple(sorted(samples))) for name, samples in values.items()}
 
 
-def _figures_of(one: Measurement) -> dict[str, float]:
-    measured = {figure.name: figure.of(one) for figure in FIGURES} | {LATE: one.load.late_p99_ms}
-    for kind, calls in one.load.kinds.items():
-        measured |= {f"{kind}_p50_ms": calls.p50_ms, f"{kind}_p99_ms": calls.p99_ms}
-    return {name: value for name, value in {**measured, **one.load.extra}.items() if value is not None}
+def _figures_of(measurement: Measurement) -> dict[str, float]:
+    figures = {figure.name: figure.of(measurement) for figure in FIGURES} | {
+        GENERATOR_DELAY: measurement.load.late_p99_ms
+    }
+    for kind, calls in measurement.load.kinds.items():
+        figures |= {f"{kind}_p50_ms": calls.p50_ms, f"{kind}_p99_ms": calls.p99_ms}
+    return {name: value for name, value in {**figures, **measurement.load.extra}.items() if value is not None}
 
 
 def more_is_better(name: str) -> bool | None:
     """Whether a higher value of the named metric is better. None if the metric gets no verdict."""
-    known = next((figure for figure in FIGURES if figure.name == name), None)
-    if known is not None:
-        return known.more_is_better
-    return next((better for ending, better in _ENDINGS.items() if name.endswith(ending)), None)
+    standard_figure = next((figure for figure in FIGURES if figure.name == name), None)
+    if standard_figure is not None:
+        return standard_figure.more_is_better
+    return next(
+        (better for suffix, better in _MORE_IS_BETTER_BY_SUFFIX.items() if name.endswith(suffix)), None
+    )
 
 
-def headline(shape: Shape) -> str:
+def headline_figure(shape: Shape) -> str:
     """Returns the name of the main metric by which systems are compared under this load."""
     if shape.rate is not None:
         # At a fixed rate, every system that keeps up has the same throughput, so compare latency. A fan-out
@@ -182,18 +193,18 @@ def headline(shape: Shape) -> str:
     return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 
-def turn_by_turn(system: Medians, base: Medians, figure: str) -> Ratio | None:
+def ratio_by_repeat(system: Medians, base: Medians, figure: str) -> Ratio | None:
     """Returns the ratio of a system's metric to the base's, pairing the repeats of one run that both have."""
-    above, below = (
+    numerators, denominators = (
         {one.repeat: _figures_of(one).get(figure) for one in side.measurements} for side in (system, base)
     )
-    pairs = [(value, below.get(repeat)) for repeat, value in above.items()]
-    return paired([(value, other) for value, other in pairs if value is not None and other is not None])
+    pairs = [(value, denominators.get(repeat)) for repeat, value in numerators.items()]
+    return paired_ratio([(value, other) for value, other in pairs if value is not None and other is not None])
 
 
 def with_ratios(run: Run) -> Run:
     """Returns a copy of the run that includes the ratios of each other system to the first one."""
-    loads = group(run.measurements)
+    loads = group_repeats(run.measurements)
     bases = {load.shape: load for load in loads if load.subject == loads[0].subject}
     ratios = [
         StoredRatio(
@@ -208,7 +219,7 @@ def with_ratios(run: Run) -> Run:
         for load in loads
         if (base := bases.get(load.shape)) is not None and base is not load
         for figure in load.figures
-        if more_is_better(figure) is not None and (ratio := turn_by_turn(load, base, figure)) is not None
+        if more_is_better(figure) is not None and (ratio := ratio_by_repeat(load, base, figure)) is not None
     ]
     return replace(run, ratios=ratios)
 
@@ -235,18 +246,18 @@ class Failures:
 def count_failures(measurements: Iterable[Measurement], failed: Iterable[Failed]) -> list[Failures]:
     """Counts the failed repeats, failed calls and lost locks, by system, load and reason. Tables, pages and
     comparisons all list these."""
-    found: dict[tuple[str, Shape, str, str], Counter[int]] = {}
+    counts: dict[tuple[str, Shape, str, str], Counter[int]] = {}
 
     def add(result: Measurement | Failed, noun: str, reason: str, count: int) -> None:
         if count > 0:
-            found.setdefault((result.subject, result.shape, noun, reason), Counter())[result.repeat] += count
+            counts.setdefault((result.subject, result.shape, noun, reason), Counter())[result.repeat] += count
 
     for failure in failed:
         add(failure, "failed repeat", failure.reason, 1)
     for measurement in measurements:
         for noun, reason, count in _failures_of(measurement.load):
             add(measurement, noun, reason, count)
-    return [Failures(*key, by_repeat=by_repeat) for key, by_repeat in found.items()]
+    return [Failures(*key, by_repeat=by_repeat) for key, by_repeat in counts.items()]
 
 
 def _failures_of(load: Load) -> Iterator[tuple[str, str, int]]:

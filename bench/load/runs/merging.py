@@ -12,21 +12,21 @@ from quorate.bench.load.runs.medians import (
     Failures,
     Medians,
     count_failures,
-    group,
-    headline,
-    turn_by_turn,
+    group_repeats,
+    headline_figure,
+    ratio_by_repeat,
     verdict_on,
 )
-from quorate.bench.load.runs.ratios import Ratio, paired
+from quorate.bench.load.runs.ratios import Ratio, paired_ratio
 from quorate.bench.load.runs.results import Failed, Measurement, Run, Shape, SubjectInfo
-from quorate.bench.load.runs.shapes import order
+from quorate.bench.load.runs.shapes import shape_order
 
 BASE: Final = "quorate"
 """The system that others are compared with, unless the user names another."""
 
 
 @dataclass(frozen=True, slots=True)
-class Merged:
+class MergedRuns:
     """The systems and results of all runs."""
 
     runs: Sequence[Run]
@@ -52,18 +52,20 @@ class Merged:
         return count_failures((one for load in self.medians for one in load.measurements), self.failed)
 
     @property
-    def _attempted(self) -> list[tuple[str, Shape]]:
+    def _attempted_loads(self) -> list[tuple[str, Shape]]:
         """All pairs of system and load that were run, including those that failed in every repeat."""
         return [*self.by_load, *((one.subject, one.shape) for one in self.failed)]
 
     @property
     def workloads(self) -> list[str]:
         """The names of the workloads, in the order in which they ran."""
-        return list(dict.fromkeys(shape.workload for _, shape in self._attempted))
+        return list(dict.fromkeys(shape.workload for _, shape in self._attempted_loads))
 
     def shapes(self, workload: str) -> list[Shape]:
         """The loads of a workload, sorted."""
-        return sorted({shape for _, shape in self._attempted if shape.workload == workload}, key=order)
+        return sorted(
+            {shape for _, shape in self._attempted_loads if shape.workload == workload}, key=shape_order
+        )
 
     def find(self, subject: str, shape: Shape) -> Medians | None:
         """The results of one load on one system."""
@@ -72,7 +74,7 @@ class Merged:
     def ratio(self, subject: str, shape: Shape) -> tuple[Ratio, str] | None:
         """Returns the ratio of a system's main metric to the base's, and the verdict on it. Returns None for
         the base itself, and if either side lacks the metric or measured 0."""
-        system, base, figure = self.find(subject, shape), self.find(self.base, shape), headline(shape)
+        system, base, figure = self.find(subject, shape), self.find(self.base, shape), headline_figure(shape)
         if (
             system is None
             or base is None
@@ -81,63 +83,74 @@ class Merged:
         ):
             return None
         if self.run_numbers[subject, shape] == self.run_numbers[self.base, shape]:
-            ratio = turn_by_turn(system, base, figure)
+            ratio = ratio_by_repeat(system, base, figure)
             return None if ratio is None else (ratio, verdict_on(figure, ratio))
-        ratio = paired([(system.figures[figure].median, base.figures[figure].median)])
+        ratio = paired_ratio([(system.figures[figure].median, base.figures[figure].median)])
         return None if ratio is None else (ratio, "they did not take turns")
 
-    def of(self, workload: str) -> list[SubjectInfo]:
+    def subjects_of(self, workload: str) -> list[SubjectInfo]:
         """The systems with results or failures of a workload."""
-        having = {subject for subject, shape in self._attempted if shape.workload == workload}
-        return [one for one in self.subjects if one.name in having]
+        names = {subject for subject, shape in self._attempted_loads if shape.workload == workload}
+        return [one for one in self.subjects if one.name in names]
 
 
-def merge(runs: Sequence[Run], base: str) -> Merged:
+def merge(runs: Sequence[Run], base: str) -> MergedRuns:
     """Merges runs. If two runs measured a system with the same load, or in different versions, it is treated
     as two systems, and the later one gets its run's number in its name."""
     subjects: dict[str, SubjectInfo] = {}
     measurements: list[Measurement] = []
     failed: list[Failed] = []
-    numbers: dict[tuple[str, Shape], int] = {}
+    run_numbers: dict[tuple[str, Shape], int] = {}
     for number, run in enumerate(runs, 1):
-        names = _names(number, run, subjects, [*measurements, *failed])
-        for one in run.subjects:
-            name = names[one.name]
+        names = _assign_names(number, run, subjects, [*measurements, *failed])
+        for subject in run.subjects:
+            name = names[subject.name]
             if name not in subjects or subjects[name].missing:
-                title = one.title if name == one.name else f"{one.title}, run {number}"
-                subjects[name] = msgspec.structs.replace(one, name=name, title=title)
-        for taken in run.measurements:
-            name = names.setdefault(taken.subject, taken.subject)
+                title = subject.title if name == subject.name else f"{subject.title}, run {number}"
+                subjects[name] = msgspec.structs.replace(subject, name=name, title=title)
+        for measurement in run.measurements:
+            name = names.setdefault(measurement.subject, measurement.subject)
             subjects.setdefault(name, SubjectInfo(name=name, title=name))
-            numbers[name, taken.shape] = number
-            measurements.append(msgspec.structs.replace(taken, subject=name))
+            run_numbers[name, measurement.shape] = number
+            measurements.append(msgspec.structs.replace(measurement, subject=name))
         failed += [
-            msgspec.structs.replace(one, subject=names.get(one.subject, one.subject)) for one in run.failed
+            msgspec.structs.replace(failure, subject=names.get(failure.subject, failure.subject))
+            for failure in run.failed
         ]
-    having = {one.subject for one in measurements} | {one.subject for one in failed}
-    shown = sorted((one for one in subjects.values() if one.name in having), key=lambda one: one.name != base)
-    missing = [one for one in subjects.values() if one.name not in having]
-    by_load = {(one.subject, one.shape): one for one in group(measurements)}
-    return Merged(
-        list(runs), base, subjects=shown, missing=missing, by_load=by_load, failed=failed, run_numbers=numbers
+    names_with_results = {one.subject for one in measurements} | {one.subject for one in failed}
+    shown_subjects = sorted(
+        (one for one in subjects.values() if one.name in names_with_results), key=lambda one: one.name != base
+    )
+    missing = [one for one in subjects.values() if one.name not in names_with_results]
+    by_load = {(one.subject, one.shape): one for one in group_repeats(measurements)}
+    return MergedRuns(
+        list(runs),
+        base,
+        subjects=shown_subjects,
+        missing=missing,
+        by_load=by_load,
+        failed=failed,
+        run_numbers=run_numbers,
     )
 
 
-def _names(
+def _assign_names(
     number: int, run: Run, subjects: dict[str, SubjectInfo], earlier: Sequence[Measurement | Failed]
 ) -> dict[str, str]:
     """Maps the names of a run's systems to their merged names, which differ from those of earlier runs where
     needed."""
-    taken = {(one.subject, one.shape) for one in earlier}
+    earlier_loads = {(one.subject, one.shape) for one in earlier}
     results: list[Measurement | Failed] = [*run.measurements, *run.failed]
-    again = {one.subject for one in results if (one.subject, one.shape) in taken}
-    others = {
-        one.name
-        for one in run.subjects
-        if one.name in subjects
-        and not one.missing
-        and not subjects[one.name].missing
-        and subjects[one.name].version != one.version
+    measured_again = {one.subject for one in results if (one.subject, one.shape) in earlier_loads}
+    other_versions = {
+        subject.name
+        for subject in run.subjects
+        if subject.name in subjects
+        and not subject.missing
+        and not subjects[subject.name].missing
+        and subjects[subject.name].version != subject.version
     }
-    apart = again | others
-    return {one.name: f"{one.name} (run {number})" if one.name in apart else one.name for one in run.subjects}
+    to_rename = measured_again | other_versions
+    return {
+        one.name: f"{one.name} (run {number})" if one.name in to_rename else one.name for one in run.subjects
+    }

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import DRAINS, HOLDING, WORKLOADS, check_clients
+from quorate.bench.load.runs.workloads import DRAINS, HOLDING_WORKLOADS, WORKLOADS, check_clients
 from quorate.bench.load.targets.running import RunningCluster
 
 START_S: Final = 5.0
@@ -17,11 +17,11 @@ LOADER_S: Final = 1.0
 """The estimated time for a load generator to start and prepare its data."""
 CLIENT_S: Final = 0.02
 """The estimated time for each further client to connect and register."""
-MORE_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
+EXTRA_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
 """The estimated extra seconds that some workloads take."""
 
 
-def shapes(
+def build_shapes(
     workloads: Sequence[str],
     *,
     callers: Sequence[int] | None = None,
@@ -36,24 +36,24 @@ def shapes(
     """Returns a load shape for each combination of the arguments, with ``recovery`` last. With ``clients``
     and without ``callers``, each client has one caller. Raises ValueError for an impossible combination, or
     KeyError for an unknown workload."""
-    found: dict[Shape, None] = {}
+    unique_shapes: dict[Shape, None] = {}
     for name in workloads:
-        kind = WORKLOADS[name]
-        if rate is not None and not kind.at_rate:
+        workload = WORKLOADS[name]
+        if rate is not None and not workload.at_rate:
             raise ValueError(f"calls of {name} cannot be begun at a rate")
-        asked = kind.callers if kind.fixed_callers else callers
+        caller_counts = workload.callers if workload.fixed_callers else callers
         if name == "lock-contended" and contenders:
-            asked = contenders
-        if rate is not None and not asked and not clients:
-            asked = (kind.open_callers,)
-        counts = kind.counts(asked, clients)
-        sizes = (value_bytes or kind.value_bytes or (128,)) if kind.has_values else (128,)
+            caller_counts = contenders
+        if rate is not None and not caller_counts and not clients:
+            caller_counts = (workload.open_callers,)
+        counts = workload.caller_client_counts(caller_counts, clients)
+        sizes = (value_bytes or workload.value_bytes or (128,)) if workload.has_values else (128,)
         for group_count in groups:
             for size in sizes:
                 for count, client_count in counts:
                     check_clients(name, count, client_count)
                     shape = Shape(
-                        workload=kind.load or name,
+                        workload=workload.load or name,
                         callers=count,
                         groups=group_count,
                         nodes=nodes,
@@ -62,9 +62,9 @@ def shapes(
                         rate=rate,
                         clients=client_count,
                     )
-                    found[shape] = None
+                    unique_shapes[shape] = None
     # A killed node has lost its caches and leads fewer groups, which would change later measurements.
-    return sorted(found, key=lambda shape: shape.workload == "recovery")
+    return sorted(unique_shapes, key=lambda shape: shape.workload == "recovery")
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,12 +114,14 @@ class Plan:
                 order = list(servers.values())
                 for subjects in order if repeat % 2 == 0 else reversed(order):
                     steps = tuple(self._steps(subjects, nodes, groups, repeat))
-                    together = tuple(step for step in steps if step.shape.workload not in HOLDING)
+                    shared_steps = tuple(
+                        step for step in steps if step.shape.workload not in HOLDING_WORKLOADS
+                    )
                     # Each lock-holder load gets a new cluster: memory left by earlier loads would hide its
                     # memory use.
-                    alone = [(step,) for step in steps if step.shape.workload in HOLDING]
-                    for some in filter(None, (together, *alone)):
-                        yield ClusterPlan(subjects[0], nodes, groups, some)
+                    isolated_steps = [(step,) for step in steps if step.shape.workload in HOLDING_WORKLOADS]
+                    for cluster_steps in filter(None, (shared_steps, *isolated_steps)):
+                        yield ClusterPlan(subjects[0], nodes, groups, cluster_steps)
 
     def _steps(self, subjects: Sequence[Subject], nodes: int, groups: int, repeat: int) -> Iterator[Step]:
         for shape in self.shapes:
@@ -136,13 +138,13 @@ class Plan:
 
     def expected_s(self, step: Step) -> float:
         """Returns the estimated seconds for one measurement, without the start of the cluster."""
-        more_clients = step.shape.clients - 1 + step.shape.idle_watchers
-        more_s = MORE_S.get(step.shape.workload, 0.0) + CLIENT_S * more_clients
+        extra_clients = step.shape.clients - 1 + step.shape.idle_watchers
+        extra_s = EXTRA_S.get(step.shape.workload, 0.0) + CLIENT_S * extra_clients
         if step.shape.workload in DRAINS:  # Filling the backlog takes about as long as the load.
-            more_s += self.seconds + self.warm_up
+            extra_s += self.seconds + self.warm_up
         if isinstance(step.subject, RunningCluster):
-            more_s += step.subject.preparation_s(step.shape)
-        return self.seconds + self.warm_up + LOADER_S + more_s
+            extra_s += step.subject.preparation_s(step.shape)
+        return self.seconds + self.warm_up + LOADER_S + extra_s
 
     @property
     def total_s(self) -> float:

@@ -29,7 +29,7 @@ COLOURS: Final = (
     "#d07fb0",
 )
 """The colours of the series, by index. They repeat after the last."""
-WIDE: Final = 10.0
+LOG_SCALE_RATIO: Final = 10.0
 """A value axis is logarithmic if the largest value is at least this many times the smallest. Linear axes
 begin at 0."""
 _SETTINGS: Final[dict[Any, Any]] = {
@@ -99,62 +99,71 @@ def colour(number: int) -> str:
     return COLOURS[number % len(COLOURS)]
 
 
-def curves(
+def plot_curves(
     title: str, x: Axis, y: Axis, series: Sequence[Series], marks: Sequence[tuple[float, float]] = ()
 ) -> str:
     """Returns a line plot as an ``img`` element. Each line has a band for the range of the repeats. ``marks``
     are ranges of ``x`` to shade."""
     with rc_context(_SETTINGS):
-        figure, axes = _axes(3.0)
+        figure, axes = _create_axes(3.0)
         for low, high in marks:
             axes.axvspan(low, high, color="#5d6773", alpha=0.16, linewidth=0)
-        for one in series:
-            xs, ys, lows, highs = zip(*sorted(one.points), strict=True)
+        for line in series:
+            xs, ys, lows, highs = zip(*sorted(line.points), strict=True)
             axes.plot(
                 xs,
                 ys,
-                color=colour(one.colour),
+                color=colour(line.colour),
                 linewidth=1.6,
                 marker="o" if len(xs) < 20 else "",
                 markersize=3.5,
             )
-            axes.fill_between(xs, lows, highs, color=colour(one.colour), alpha=0.18, linewidth=0)
+            axes.fill_between(xs, lows, highs, color=colour(line.colour), alpha=0.18, linewidth=0)
         values = [point.y for one in series for point in one.points]
-        _scale(axes, axes.xaxis, x, "x")
-        _scale(axes, axes.yaxis, y._replace(logarithmic=max(values) >= WIDE * min(values) > 0), "y")
-        return _image(figure, title)
+        _configure_axis(axes, axes.xaxis, x, "x")
+        _configure_axis(
+            axes, axes.yaxis, y._replace(logarithmic=max(values) >= LOG_SCALE_RATIO * min(values) > 0), "y"
+        )
+        return _render_image(figure, title)
 
 
-def bars(title: str, x: Axis, rows: Sequence[Bar]) -> str:
+def plot_bars(title: str, x: Axis, rows: Sequence[Bar]) -> str:
     """Returns a plot of horizontal bars as an ``img`` element. Each bar is labelled with its sum, and has a
     line for the range of the repeats."""
     with rc_context({**_SETTINGS, "axes.grid.axis": "x"}):
-        figure, axes = _axes(0.65 + 0.27 * len(rows))
-        for at, row in enumerate(rows):
+        figure, axes = _create_axes(0.65 + 0.27 * len(rows))
+        for row_index, row in enumerate(rows):
             left = 0.0
             for number, part in enumerate(row.parts):
                 shade = colour(row.colours[number] if row.colours else row.colour)
                 alpha = 1.0 if row.colours else 1 / (1 + number)
-                axes.barh(at, part, 0.68, left, color=shade, alpha=alpha, linewidth=0)
+                axes.barh(row_index, part, 0.68, left, color=shade, alpha=alpha, linewidth=0)
                 left += part
             if row.low is not None and row.high is not None:
-                axes.plot([row.low, row.high], [at, at], color="black", linewidth=1, marker="|", markersize=5)
+                axes.plot(
+                    [row.low, row.high],
+                    [row_index, row_index],
+                    color="black",
+                    linewidth=1,
+                    marker="|",
+                    markersize=5,
+                )
             end = max(left, row.high or 0.0)
-            axes.annotate(x.format(left), (end, at), (4, 0), textcoords="offset points", va="center")
+            axes.annotate(x.format(left), (end, row_index), (4, 0), textcoords="offset points", va="center")
         axes.set_yticks(range(len(rows)), [row.label for row in rows])
         axes.invert_yaxis()
         axes.margins(x=0.14)
-        _scale(axes, axes.xaxis, x._replace(format="{:,g}".format), "x")
-        return _image(figure, title)
+        _configure_axis(axes, axes.xaxis, x._replace(format="{:,g}".format), "x")
+        return _render_image(figure, title)
 
 
-def _axes(height: float) -> tuple[Figure, Axes]:
+def _create_axes(height: float) -> tuple[Figure, Axes]:
     figure = Figure(figsize=(5.0, height), layout="constrained")
     FigureCanvasSVG(figure)
     return figure, figure.add_subplot()
 
 
-def _scale(axes: Axes, direction: Any, axis: Axis, name: str) -> None:
+def _configure_axis(axes: Axes, direction: Any, axis: Axis, name: str) -> None:
     if axis.logarithmic:
         axes.set(**{f"{name}scale": "log"})
         direction.set_major_locator(LogLocator(subs=(1.0, 2.0, 5.0), numticks=8))
@@ -167,10 +176,10 @@ def _scale(axes: Axes, direction: Any, axis: Axis, name: str) -> None:
     direction.set_label_text(axis.title)
 
 
-def _image(figure: Figure, title: str) -> str:
+def _render_image(figure: Figure, title: str) -> str:
     """Returns an ``img`` element that embeds the figure as SVG. The output is deterministic."""
-    written = BytesIO()
+    buffer = BytesIO()
     with rc_context({"svg.hashsalt": title}):
-        figure.savefig(written, format="svg", transparent=True, metadata={"Date": None})
-    data = b64encode(written.getvalue()).decode()
+        figure.savefig(buffer, format="svg", transparent=True, metadata={"Date": None})
+    data = b64encode(buffer.getvalue()).decode()
     return f'<img alt="{escape(title)}" src="data:image/svg+xml;base64,{data}">'

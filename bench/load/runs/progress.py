@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.bench.harness.arguments import show
 
-PROGRESS: Final = "progress: "
+PROGRESS_PREFIX: Final = "progress: "
 """The prefix of a progress line. The harness shows the rest of the line to the user."""
 SAMPLE_MAX: Final = 2000
 """The most latencies that a progress line's percentiles are computed from. Sorting all latencies would delay
@@ -30,7 +30,10 @@ def print_progress(ticks: Sequence[Tick]) -> None:
     """Prints one line for the simultaneous ticks of all processes."""
     parts = [f"{sum(tick.rate for tick in ticks):,.0f}/s"]
     if sample := sorted(latency for tick in ticks for latency in tick.sample):
-        parts += [f"p{at} {sample[len(sample) * at // 100] * 1e3:,.2f} ms" for at in (50, 99)]
+        parts += [
+            f"p{percentile} {sample[len(sample) * percentile // 100] * 1e3:,.2f} ms"
+            for percentile in (50, 99)
+        ]
     if errors := sum(tick.errors for tick in ticks):
         parts.append(f"{errors:,} failed")
-    show(f"{PROGRESS}{int(ticks[0].end_s)} s: {', '.join(parts)}")
+    show(f"{PROGRESS_PREFIX}{int(ticks[0].end_s)} s: {', '.join(parts)}")

@@ -20,14 +20,14 @@ from urllib.request import urlopen
 import trio
 
 from quorate.bench.harness.arguments import say
-from quorate.bench.harness.launcher import COMMAND, Child, environment, product
+from quorate.bench.harness.launcher import COMMAND, Child, child_environment, describe_version
 from quorate.bench.harness.ports import free_node_port
 from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.options import DATA_OPTIONS, OPTIONS
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster
-from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
+from quorate.bench.load.runs.workloads import HOLDING_MODULE, HOLDING_WORKLOADS
 from quorate.bench.load.targets.connections import connect_node
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
@@ -39,15 +39,15 @@ SETTLE_SECONDS: Final = 30.0
 STOP_SECONDS: Final = 30.0
 ANSWER_SECONDS: Final = 30.0
 """How long to wait for all nodes to report their status."""
-_ETCD_PORTS: Final = 200
+_ETCD_PORT_OFFSET: Final = 200
 """The offset from a node's client port to its etcd API."""
-_GRPC_PORTS: Final = 300
-_DASHBOARD_PORT: Final = 99
+_GRPC_PORT_OFFSET: Final = 300
+_DASHBOARD_PORT_OFFSET: Final = 99
 """The offset from the first node's client port to the port of its metrics."""
-READING_SECONDS: Final = 1.0
+SCRAPE_SECONDS: Final = 1.0
 """The interval between two scrapes of the metrics."""
-_NODE: Final = re.compile(r"node: (\S+) pid=(\d+) ")
-_READY: Final = re.compile(r"ready: (\S+)")
+_NODE_LINE: Final = re.compile(r"node: (\S+) pid=(\d+) ")
+_READY_LINE: Final = re.compile(r"ready: (\S+)")
 
 
 class DevCluster(Child):
@@ -56,19 +56,19 @@ class DevCluster(Child):
 
     def __init__(self, directory: Path, nodes: int, groups: int, subject: QuorateSubject) -> None:
         """Starts the cluster, and waits until it serves. Raises RuntimeError."""
-        etcd_ports = range(_ETCD_PORTS, _ETCD_PORTS + nodes) if subject.etcd else ()
-        grpc_ports = range(_GRPC_PORTS, _GRPC_PORTS + nodes) if subject.grpc else ()
-        port = free_node_port(nodes, _DASHBOARD_PORT, *etcd_ports, *grpc_ports)
+        etcd_ports = range(_ETCD_PORT_OFFSET, _ETCD_PORT_OFFSET + nodes) if subject.etcd else ()
+        grpc_ports = range(_GRPC_PORT_OFFSET, _GRPC_PORT_OFFSET + nodes) if subject.grpc else ()
+        port = free_node_port(nodes, _DASHBOARD_PORT_OFFSET, *etcd_ports, *grpc_ports)
         self.grpc_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in grpc_ports]
         self.etcd_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in etcd_ports]
         """The address of each node's etcd API, in the order of the nodes."""
         self._lock: Final = threading.Lock()
         self._pids: Final[dict[str, int]] = {}
         self._url = ""
-        self._is_settled: Final = threading.Event()
+        self._ready_or_exited: Final = threading.Event()
         """Set when the cluster serves or has exited."""
-        self._reader: Final = threading.Thread(target=self._follow, daemon=True)
-        self._metrics: Final = _MetricsReader(port + _DASHBOARD_PORT)
+        self._reader: Final = threading.Thread(target=self._read_output, daemon=True)
+        self._metrics: Final = _MetricsReader(port + _DASHBOARD_PORT_OFFSET)
         directory.mkdir(parents=True, exist_ok=True)
         super().__init__(
             [
@@ -85,18 +85,18 @@ class DevCluster(Child):
                 "--leaders",
                 subject.leaders,
                 *subject.flags,
-                *(["--grpc", f"{port + _GRPC_PORTS}"] if subject.grpc else []),
-                *(["--etcd", f"{port + _ETCD_PORTS}"] if subject.etcd else []),
+                *(["--grpc", f"{port + _GRPC_PORT_OFFSET}"] if subject.grpc else []),
+                *(["--etcd", f"{port + _ETCD_PORT_OFFSET}"] if subject.etcd else []),
             ],
             directory / "dev.log",
             stdout=subprocess.PIPE,
             process_group=0,
-            env={**environment(), "QUORATE_LOSE_PERCENT": f"{subject.lost_percent}"},
+            env={**child_environment(), "QUORATE_LOSE_PERCENT": f"{subject.lost_percent}"},
         )
         self._reader.start()
         try:
             self._wait_until_ready()
-            if subject.leaders == "spread" and not trio.run(_leaders_settle, self._url):
+            if subject.leaders == "spread" and not trio.run(_wait_for_preferred_leaders, self._url):
                 say(
                     f"quorate: leaders are not spread after {SETTLE_SECONDS:g} s, and may move while measured"
                 )
@@ -106,15 +106,15 @@ class DevCluster(Child):
         if subject.reads_metrics:
             self._metrics.start()
 
-    def _follow(self) -> None:
+    def _read_output(self) -> None:
         for line in map(bytes.decode, self.process.stdout or ()):
-            if node := _NODE.match(line):
+            if node := _NODE_LINE.match(line):
                 with self._lock:
                     self._pids[node[1]] = int(node[2])
-            elif ready := _READY.match(line):
+            elif ready := _READY_LINE.match(line):
                 self._url = ready[1]
-                self._is_settled.set()
-        self._is_settled.set()
+                self._ready_or_exited.set()
+        self._ready_or_exited.set()
 
     @property
     def pids(self) -> list[int]:
@@ -133,7 +133,7 @@ class DevCluster(Child):
         return count_syncs(self._url)
 
     def _wait_until_ready(self) -> None:
-        if not self._is_settled.wait(READY_SECONDS):
+        if not self._ready_or_exited.wait(READY_SECONDS):
             raise RuntimeError(f"quorate dev did not serve within {READY_SECONDS:g} s: {self.last_words()}")
         if not self._url:
             raise RuntimeError(f"quorate dev ended instead of serving: {self.last_words()}")
@@ -153,7 +153,7 @@ class DevCluster(Child):
             raise RuntimeError(f"cannot read the metrics: {error}") from error
 
 
-async def _leaders_settle(url: str) -> bool:
+async def _wait_for_preferred_leaders(url: str) -> bool:
     """Waits until each data group's first replica leads it, and returns False if that takes too long. A node
     that starts late takes over the leadership of its groups gradually, over several seconds, which would
     disturb the first measurement."""
@@ -179,12 +179,12 @@ def count_syncs(url: str) -> int:
     """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError if
     a node does not answer."""
     try:
-        return trio.run(_syncs, url)
+        return trio.run(_fetch_syncs, url)
     except (QuorateError, OSError, trio.TooSlowError) as error:
         raise RuntimeError(f"a node does not report its syncs: {error}") from None
 
 
-async def _syncs(url: str) -> int:
+async def _fetch_syncs(url: str) -> int:
     total = 0
     with trio.fail_after(ANSWER_SECONDS):
         for address in parse_url(url).addresses:
@@ -204,7 +204,7 @@ class _MetricsReader(threading.Thread):
 
     def run(self) -> None:
         """Reads until :meth:`stop`, or until it fails."""
-        while not self._is_stopping.wait(READING_SECONDS):
+        while not self._is_stopping.wait(SCRAPE_SECONDS):
             try:
                 with urlopen(self._url, timeout=ANSWER_SECONDS) as answer:
                     answer.read()
@@ -231,7 +231,7 @@ class QuorateSubject:
     title: str
     _: KW_ONLY
     note: str = ""
-    workloads: frozenset[str] = frozenset({*loader.WORKLOADS, *HOLDING})
+    workloads: frozenset[str] = frozenset({*loader.WORKLOADS, *HOLDING_WORKLOADS})
     spreads: bool = True
     options: tuple[str, ...] = OPTIONS
     nodes: int | None = None
@@ -256,13 +256,13 @@ class QuorateSubject:
         its own cluster."""
         return self.name
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         """Returns which package must be installed first, or None if the subject can run."""
         return None if find_spec(self.needs) else f"{self.needs} is missing: pip install {self.needs}"
 
     def version(self) -> str:
         """Quorate's version, and the leader placement if the cluster has several nodes."""
-        return product() if self.nodes == 1 else f"{product()}, leaders {self.leaders}"
+        return describe_version() if self.nodes == 1 else f"{describe_version()}, leaders {self.leaders}"
 
     def start(self, directory: Path, nodes: int, groups: int) -> Cluster:
         """Starts a cluster, and waits until it serves. Raises RuntimeError."""
@@ -276,7 +276,7 @@ class QuorateSubject:
         return self._command(cluster, arguments)
 
     def _command(self, cluster: Cluster, arguments: LoaderArguments) -> list[str]:
-        module = HOLDING_MODULE if arguments.shape.workload in HOLDING else loader.MODULE
+        module = HOLDING_MODULE if arguments.shape.workload in HOLDING_WORKLOADS else loader.MODULE
         return [*arguments.command(module), *self.load_flags]
 
 
@@ -302,17 +302,21 @@ class EmbeddedSubject(QuorateSubject):
         """Creates the node's data directory. The node itself starts later, inside the load generator."""
         data = directory.absolute() / "data"
         data.mkdir(parents=True)
-        return Embedded(f"{loader.EMBEDDED}{data}")
+        return Embedded(f"{loader.EMBEDDED_PREFIX}{data}")
 
 
 QUORATE: Final = QuorateSubject("quorate", "Quorate")
 _NOPAXOS: Final = ("--ordering", "nopaxos")
 QUORATE_NOPAXOS: Final = QuorateSubject("quorate-nopaxos", "Quorate on NOPaxos", flags=_NOPAXOS)
-_LOSSY: Final = "each node drops 1 % of the messages that its replicas get"
+_LOSSY_NOTE: Final = "each node drops 1 % of the messages that its replicas get"
 LOSSY: Final = (
-    QuorateSubject("quorate-lossy", "Quorate, 1 % lost", lost_percent=1, note=_LOSSY),
+    QuorateSubject("quorate-lossy", "Quorate, 1 % lost", lost_percent=1, note=_LOSSY_NOTE),
     QuorateSubject(
-        "quorate-nopaxos-lossy", "Quorate on NOPaxos, 1 % lost", flags=_NOPAXOS, lost_percent=1, note=_LOSSY
+        "quorate-nopaxos-lossy",
+        "Quorate on NOPaxos, 1 % lost",
+        flags=_NOPAXOS,
+        lost_percent=1,
+        note=_LOSSY_NOTE,
     ),
 )
 QUORATE_TLS: Final = QuorateSubject(
@@ -324,7 +328,7 @@ QUORATE_TLS: Final = QuorateSubject(
 QUORATE_EMBEDDED: Final = EmbeddedSubject(
     "quorate-embedded",
     "Quorate, embedded",
-    workloads=frozenset(loader.CALLS) - {"sessions"},
+    workloads=frozenset(loader.CALL_WORKLOADS) - {"sessions"},
     spreads=False,
     options=DATA_OPTIONS,
     nodes=1,

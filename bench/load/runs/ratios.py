@@ -13,12 +13,27 @@ from typing import Final, NamedTuple
 
 REPEATS_MIN: Final = 3
 """The minimum number of repeats for a confidence interval."""
-USUAL: Final = 0.95
-STRICT: Final = 0.99
+USUAL_CONFIDENCE: Final = 0.95
+STRICT_CONFIDENCE: Final = 0.99
 _DEGREES: Final = (2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 15, 20, 30, 60)
-_T: Final = {
-    USUAL: (4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.179, 2.131, 2.086, 2.042, 2.000),
-    STRICT: (
+_T_QUANTILES: Final = {
+    USUAL_CONFIDENCE: (
+        4.303,
+        3.182,
+        2.776,
+        2.571,
+        2.447,
+        2.365,
+        2.306,
+        2.262,
+        2.228,
+        2.179,
+        2.131,
+        2.086,
+        2.042,
+        2.000,
+    ),
+    STRICT_CONFIDENCE: (
         9.925,
         5.841,
         4.604,
@@ -53,33 +68,41 @@ class Ratio(NamedTuple):
         return self.interval is not None and not self.interval[0] <= 1 <= self.interval[1]
 
 
-def paired(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
+def paired_ratio(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
     """Returns the ratio of the pairs' first values to their second values, with a paired t interval. Returns
     None without pairs, or if a value is not above 0."""
     if not pairs or min(map(min, pairs)) <= 0:
         return None
-    logs = [math.log(above / below) for above, below in pairs]
+    logs = [math.log(numerator / denominator) for numerator, denominator in pairs]
     if len(logs) < REPEATS_MIN:
         return Ratio(math.exp(fmean(logs)))
-    return _ratio(fmean(logs), variance(logs) / len(logs), len(logs) - 1, USUAL)
+    return _ratio_with_interval(fmean(logs), variance(logs) / len(logs), len(logs) - 1, USUAL_CONFIDENCE)
 
 
-def unpaired(above: Sequence[float], below: Sequence[float], confidence: float) -> Ratio | None:
+def unpaired_ratio(
+    numerators: Sequence[float], denominators: Sequence[float], confidence: float
+) -> Ratio | None:
     """Returns the ratio of two sides whose repeats did not alternate, with Welch's interval, or None if a
     value is not above 0. It cannot cancel a drift in the host's speed between the two sides."""
-    if min(*above, *below) <= 0:
+    if min(*numerators, *denominators) <= 0:
         return None
-    sides = [[math.log(value) for value in side] for side in (above, below)]
+    sides = [[math.log(value) for value in side] for side in (numerators, denominators)]
     centre = fmean(sides[0]) - fmean(sides[1])
     if min(map(len, sides)) < REPEATS_MIN:
         return Ratio(math.exp(centre))
     errors = [variance(side) / len(side) for side in sides]
     weights = sum(error**2 / (len(side) - 1) for error, side in zip(errors, sides, strict=True))
-    return _ratio(centre, sum(errors), round(sum(errors) ** 2 / weights) if weights else 2, confidence)
+    return _ratio_with_interval(
+        centre, sum(errors), round(sum(errors) ** 2 / weights) if weights else 2, confidence
+    )
 
 
-def _ratio(centre: float, squared_error: float, degrees: int, confidence: float) -> Ratio:
-    t = min(t for listed, t in zip(_DEGREES, _T[confidence], strict=True) if listed <= degrees)
+def _ratio_with_interval(centre: float, squared_error: float, degrees: int, confidence: float) -> Ratio:
+    t = min(
+        t
+        for table_degrees, t in zip(_DEGREES, _T_QUANTILES[confidence], strict=True)
+        if table_degrees <= degrees
+    )
     # The cap prevents an overflow; a wider margin would say nothing more.
     margin = min(t * math.sqrt(squared_error), 100)
     return Ratio(math.exp(centre), (math.exp(centre - margin), math.exp(centre + margin)))

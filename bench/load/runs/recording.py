@@ -23,15 +23,15 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorate.bench.harness.arguments import say, show
-from quorate.bench.harness.program import INTERRUPTED, causes, first_cause
+from quorate.bench.harness.program import EXIT_INTERRUPTED, first_leaf_error, leaf_errors
 from quorate.bench.load.runs.histograms import INTERVAL_DIGITS, histogram_of, latency_fields
 from quorate.bench.load.runs.options import (
     DEFAULTS,
     DISTRIBUTIONS,
     OPTIONS,
     check_options,
+    find_unsupported_flags,
     option_words,
-    unsupported,
 )
 from quorate.bench.load.runs.progress import SAMPLE_MAX, Tick
 from quorate.bench.load.runs.results import Calls, Interval, Load, Shape
@@ -42,7 +42,7 @@ OPERATIONS_MAX: Final = 4_000_000
 REASONS_MAX: Final = 20
 """The most distinct failure reasons to record. Further failures are counted by the error's class alone, since
 a message may differ for each key."""
-CUT_SHORT: Final = "the measurement was interrupted"
+INTERRUPTED_WARNING: Final = "the measurement was interrupted"
 """The warning in the result of a load that SIGINT ended early."""
 LATE_SECONDS: Final = 5.0
 """Due calls that have still not begun this long after the end of the schedule are dropped."""
@@ -51,9 +51,9 @@ BATCH_KEYS: Final = 100
 """The most keys in one request that prepares a load. etcd accepts at most 128."""
 KEY_BYTES: Final = 64
 """An upper bound on the bytes that a key adds to a request, besides its value."""
-BEGUN: Final = "measuring"
+BEGUN_LINE: Final = "measuring"
 """The line that a load generator prints when its warm-up is over."""
-ENDED: Final = "measured"
+ENDED_LINE: Final = "measured"
 """The line that a load generator may print when its measurement is over, before it closes its clients."""
 
 
@@ -68,16 +68,16 @@ def key_names(count: int) -> Sequence[str]:
     return [key_name(number) for number in range(count)]
 
 
-def batch_keys(shape: Shape, bytes_max: int) -> int:
+def keys_per_batch(shape: Shape, bytes_max: int) -> int:
     """How many keys and their values fit into one request of at most ``bytes_max``."""
     return max(1, min(BATCH_KEYS, bytes_max // (shape.value_bytes + KEY_BYTES)))
 
 
-def batches(shape: Shape, bytes_max: int) -> Iterator[Sequence[str]]:
-    """The names of all keys, in batches of :func:`batch_keys`."""
-    most = batch_keys(shape, bytes_max)
+def key_batches(shape: Shape, bytes_max: int) -> Iterator[Sequence[str]]:
+    """The names of all keys, in batches of :func:`keys_per_batch`."""
+    batch_size = keys_per_batch(shape, bytes_max)
     names = key_names(shape.keys)
-    return (names[low : low + most] for low in range(0, shape.keys, most))
+    return (names[start : start + batch_size] for start in range(0, shape.keys, batch_size))
 
 
 def value_of(shape: Shape) -> bytes:
@@ -101,7 +101,7 @@ class Latencies:
     def __len__(self) -> int:
         return len(self.seconds)
 
-    def load(
+    def to_load(
         self,
         operations: int,
         seconds: float,
@@ -134,7 +134,7 @@ class _Totals(NamedTuple):
 
 
 @dataclass(slots=True)
-class Seen:
+class CallTally:
     """Collects the latencies and errors of a load's calls."""
 
     latencies: Latencies = field(default_factory=Latencies)
@@ -157,7 +157,7 @@ class Seen:
         """The number of calls that were answered or failed."""
         return len(self.latencies) + self.errors
 
-    def fail(self, error: Exception, calls: int = 1) -> None:
+    def record_failure(self, error: Exception, calls: int = 1) -> None:
         """Counts calls that failed."""
         self.errors += calls
         self.last_error = error
@@ -178,7 +178,7 @@ class Seen:
             sample=self.latencies.seconds[before.operations :: calls // SAMPLE_MAX + 1].tolist(),
         )
 
-    def _series(self) -> Iterator[Interval]:
+    def _build_series(self) -> Iterator[Interval]:
         # A final interval of under half a second is merged into the previous one, since its rate would be
         # noise.
         inner = [totals for totals in self._totals[1:] if totals.at_s < self.seconds - 0.5]
@@ -193,27 +193,29 @@ class Seen:
                 **latency_fields(histogram_of(latencies, INTERVAL_DIGITS)),
             )
 
-    def load(self) -> Load:
+    def to_load(self) -> Load:
         """Builds the load's result from the recorded calls. Raises LoadFailed if no call was answered."""
         if not len(self.latencies):
             failed = f"{self.errors} failed; the last error: {self.last_error!r}"
             raise LoadFailed(f"no call was answered, and {failed}")
         extra = {"given_up_calls": float(self.given_up)} if self.given_up else {}
         is_full = self.ended + self.given_up >= OPERATIONS_MAX
-        early = [f"a load process stopped at its limit of {OPERATIONS_MAX:,} calls"] if is_full else []
-        late = latency_fields(histogram_of(self.delays.seconds)) if len(self.delays) else {}
+        limit_warnings = (
+            [f"a load process stopped at its limit of {OPERATIONS_MAX:,} calls"] if is_full else []
+        )
+        delay_fields = latency_fields(histogram_of(self.delays.seconds)) if len(self.delays) else {}
         return msgspec.structs.replace(
-            self.latencies.load(len(self.latencies), self.seconds, self.errors, self.cpu_seconds, extra),
-            late_p50_ms=late.get("p50_ms"),
-            late_p99_ms=late.get("p99_ms"),
+            self.latencies.to_load(len(self.latencies), self.seconds, self.errors, self.cpu_seconds, extra),
+            late_p50_ms=delay_fields.get("p50_ms"),
+            late_p99_ms=delay_fields.get("p99_ms"),
             reasons=dict(self.reasons),
             kinds={
                 kind: Calls(operations=len(latencies), **latency_fields(histogram_of(latencies.seconds)))
                 for kind, latencies in self.kinds.items()
                 if len(latencies)
             },
-            series=[] if self.began_at is None else list(self._series()),
-            warnings=self.warnings + early,
+            series=[] if self.began_at is None else list(self._build_series()),
+            warnings=self.warnings + limit_warnings,
             began_at=self.began_at,
         )
 
@@ -227,7 +229,7 @@ class Pace:
         self._began: Final = began
         self.end = began + seconds
         """No call is due after this time. An interrupt moves it earlier."""
-        self.turns: Final = iter(range(OPERATIONS_MAX))
+        self.call_numbers: Final = iter(range(OPERATIONS_MAX))
         """An iterator of call numbers. A caller takes one before each call."""
         self._given_up: Final = count()
         self.given_up = 0
@@ -239,7 +241,7 @@ class Pace:
         In a closed loop that is ``now``. At a fixed rate it can be in the future, and then the caller waits
         for it. It can also be in the past; the call's latency still counts from the due time.
         """
-        number = next(self.turns, None)
+        number = next(self.call_numbers, None)
         if number is None:
             return None
         if self._rate is None:
@@ -247,7 +249,7 @@ class Pace:
         due = self._began + number / self._rate
         return due if due < self.end else None
 
-    def gives_up(self, now: float) -> bool:
+    def give_up_if_late(self, now: float) -> bool:
         """Returns whether it is too late to begin a call that was due. If so, counts the call as given up."""
         if now < self.end + LATE_SECONDS:
             return False
@@ -287,21 +289,23 @@ class LoaderArguments:
         """The numbers of this process's clients, each with the numbers of its callers."""
         shape = self.shape
         clients = max(shape.clients, shape.processes)
-        own = range(self.worker or 0, clients, shape.processes)
-        return {client: range(client, shape.callers, clients) for client in own}
+        client_numbers = range(self.worker or 0, clients, shape.processes)
+        return {client: range(client, shape.callers, clients) for client in client_numbers}
 
     @property
     def own_callers(self) -> list[tuple[int, int]]:
         """This process's callers in order, each as its number and the index of its client in
         :attr:`own_clients`."""
         return sorted(
-            (caller, at) for at, callers in enumerate(self.own_clients.values()) for caller in callers
+            (caller, client_index)
+            for client_index, callers in enumerate(self.own_clients.values())
+            for caller in callers
         )
 
     def command(self, module: str) -> list[str]:
         """The command line for ``python -m module``."""
         shape = self.shape
-        found = [
+        argv = [
             sys.executable,
             "-P",
             "-m",
@@ -327,18 +331,18 @@ class LoaderArguments:
             *option_words(shape),
         ]
         if shape.clients > 1:
-            found += ["--clients", f"{shape.clients}"]
+            argv += ["--clients", f"{shape.clients}"]
         if shape.rate is not None:
-            found += ["--rate", f"{shape.rate}"]
+            argv += ["--rate", f"{shape.rate}"]
         if self.pids:
-            found += ["--pids", ",".join(map(str, self.pids))]
+            argv += ["--pids", ",".join(map(str, self.pids))]
         if self.prefix:
-            found += ["--prefix", self.prefix]
+            argv += ["--prefix", self.prefix]
         if self.paces_preparation:
-            found.append("--limit-preparation")
+            argv.append("--limit-preparation")
         if self.health:
-            found += ["--health", ",".join(self.health)]
-        return found
+            argv += ["--health", ",".join(self.health)]
+        return argv
 
     @classmethod
     def parse(
@@ -371,7 +375,7 @@ class LoaderArguments:
             "--warm-up", type=float, default=1.0, help="seconds of the same load before it (1)"
         )
         parser.add_argument(
-            "--pids", type=_numbers, default=(), help="processes of the nodes, separated by commas"
+            "--pids", type=_parse_pids, default=(), help="processes of the nodes, separated by commas"
         )
         parser.add_argument("--health", default="", help="their addresses for /readyz, separated by commas")
         parser.add_argument("--prefix", default="", help="prefix of every name, on Quorate and etcd")
@@ -386,52 +390,54 @@ class LoaderArguments:
         )
         parser.add_argument("--limit-preparation", action="store_true", help=argparse.SUPPRESS)
         parser.add_argument("--worker", type=int, help=argparse.SUPPRESS)
-        given = parser.parse_args(arguments)
-        if given.clients is not None and not 1 <= given.clients <= CALLERS_MAX:
-            parser.error(f"--clients {given.clients}: expected 1 to {CALLERS_MAX:,}")
-        asked = ([number] if number is not None else None for number in (given.callers, given.clients))
-        callers, clients = WORKLOADS[given.workload].counts(*asked)[-1]
-        for number in (given.callers, callers):
+        parsed = parser.parse_args(arguments)
+        if parsed.clients is not None and not 1 <= parsed.clients <= CALLERS_MAX:
+            parser.error(f"--clients {parsed.clients}: expected 1 to {CALLERS_MAX:,}")
+        requested_counts = (
+            [number] if number is not None else None for number in (parsed.callers, parsed.clients)
+        )
+        callers, clients = WORKLOADS[parsed.workload].caller_client_counts(*requested_counts)[-1]
+        for number in (parsed.callers, callers):
             if number is not None and not 1 <= number <= CALLERS_MAX:
                 parser.error(f"--callers {number}: expected 1 to {CALLERS_MAX:,}")
         if clients > 1 and not spreads:
             parser.error(f"--clients {clients}: this load has only one client; leave out --clients")
         for name in ("groups", "nodes", "value_bytes", "keys", "rate", "seconds"):
-            number = getattr(given, name)
+            number = getattr(parsed, name)
             if number is not None and number <= 0:
                 parser.error(f"--{name.replace('_', '-')} {number}: expected a number above 0")
         shape = Shape(
-            workload=given.workload,
+            workload=parsed.workload,
             callers=callers,
-            groups=given.groups,
-            nodes=given.nodes,
-            value_bytes=given.value_bytes,
-            keys=given.keys,
-            rate=given.rate,
+            groups=parsed.groups,
+            nodes=parsed.nodes,
+            value_bytes=parsed.value_bytes,
+            keys=parsed.keys,
+            rate=parsed.rate,
             clients=clients,
-            **{name: getattr(given, name) for name in OPTIONS},
+            **{name: getattr(parsed, name) for name in OPTIONS},
         )
-        for flag in unsupported(shape, options):
+        for flag in find_unsupported_flags(shape, options):
             parser.error(f"this load does not support {flag}; leave it out")
         try:
-            check_clients(given.workload, callers, clients)
+            check_clients(parsed.workload, callers, clients)
             check_options(shape)
         except ValueError as error:
             parser.error(str(error))
         return cls(
-            worker=given.worker,
-            target=given.target,
+            worker=parsed.worker,
+            target=parsed.target,
             shape=shape,
-            seconds=given.seconds,
-            warm_up=max(given.warm_up, 0.0),
-            pids=given.pids,
-            prefix=given.prefix,
-            paces_preparation=given.limit_preparation,
-            health=tuple(filter(None, given.health.split(","))),
+            seconds=parsed.seconds,
+            warm_up=max(parsed.warm_up, 0.0),
+            pids=parsed.pids,
+            prefix=parsed.prefix,
+            paces_preparation=parsed.limit_preparation,
+            health=tuple(filter(None, parsed.health.split(","))),
         )
 
 
-def _numbers(text: str) -> tuple[int, ...]:
+def _parse_pids(text: str) -> tuple[int, ...]:
     return tuple(int(part) for part in text.split(","))
 
 
@@ -442,13 +448,13 @@ def peak_mb() -> float:
 
 def print_begun() -> None:
     """Tells the harness that the measurement begins: it counts the servers' costs from here on."""
-    show(BEGUN)
+    show(BEGUN_LINE)
 
 
 def print_ended() -> None:
     """Tells the harness that the measurement is over, so that closing the clients does not count as a cost of
     the calls."""
-    show(ENDED)
+    show(ENDED_LINE)
 
 
 def print_load(load: Load) -> None:
@@ -456,7 +462,7 @@ def print_load(load: Load) -> None:
     show(msgspec.json.encode(load).decode())
 
 
-def settle_process() -> None:
+def tune_process() -> None:
     """Sets the interpreter up for short tail latencies: rare garbage collections, a short switch interval."""
     # The harness stops a load with SIGINT, but a shell starts background commands with SIGINT ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -476,25 +482,27 @@ def on_interrupt(action: Callable[[], object]) -> Iterator[None]:
         signal.signal(signal.SIGINT, previous)
 
 
-def conclude(name: str, make: Callable[[], Load], failures: tuple[type[BaseException], ...] = ()) -> None:
+def run_and_report(
+    name: str, measure: Callable[[], Load], failures: tuple[type[BaseException], ...] = ()
+) -> None:
     """Runs a load, and prints its result. On an expected failure, exits with a one-line message instead."""
     try:
-        load = make().with_pause_warnings()
+        load = measure().with_pause_warnings()
     except BaseException as error:
-        if any(isinstance(cause, KeyboardInterrupt) for cause in causes(error)):
+        if any(isinstance(cause, KeyboardInterrupt) for cause in leaf_errors(error)):
             say(f"{name}: interrupted without a result")
-            sys.exit(INTERRUPTED)
-        cause = first_cause(error)
+            sys.exit(EXIT_INTERRUPTED)
+        cause = first_leaf_error(error)
         if not isinstance(cause, (*failures, LoadFailed, OSError)):
             raise
-        words = " ".join(str(cause).split())
+        message = " ".join(str(cause).split())
         if isinstance(cause, TimeoutError):
-            words = "the load did not end in time"
-        sys.exit(f"{name}: {type(cause).__name__}{f': {words}' if words else ''}")
+            message = "the load did not end in time"
+        sys.exit(f"{name}: {type(cause).__name__}{f': {message}' if message else ''}")
     for reason, calls in load.reasons.items():
         say(f"{name}: {calls:,} failed: {reason}")
     for warning in load.warnings:
         say(f"{name}: {warning}")
     print_load(load)
-    if CUT_SHORT in load.warnings:
-        sys.exit(INTERRUPTED)
+    if INTERRUPTED_WARNING in load.warnings:
+        sys.exit(EXIT_INTERRUPTED)

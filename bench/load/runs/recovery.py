@@ -16,9 +16,9 @@ from typing import Final
 import anyio
 
 from quorate.bench.load.runs.loops import Failures
-from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Seen
+from quorate.bench.load.runs.recording import CallTally, LoaderArguments, LoadFailed
 from quorate.bench.load.runs.results import Load
-from quorate.bench.load.runs.sampling import age_s, command_line, processes_of
+from quorate.bench.load.runs.sampling import age_s, command_line, find_processes
 
 RESTART_SECONDS: Final = 60.0
 """How long to wait for the harness to restart the killed server."""
@@ -26,7 +26,7 @@ SERVE_SECONDS: Final = 120.0
 """How long to wait for the restarted server to start serving."""
 CALM_SECONDS: Final = 1.0
 """How long the writer runs before the kill, and at least how long after the server is back."""
-_LOOK_SECONDS: Final = 0.01
+_POLL_SECONDS: Final = 0.01
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +49,9 @@ class Writer:
     def __init__(self, system: System, keys: int) -> None:
         self._system: Final = system
         self._keys: Final = keys
-        self._acknowledged: Final = array("d")
+        self._ack_times: Final = array("d")
         self._is_stopping = False
-        self.seen: Final = Seen()
+        self.seen: Final = CallTally()
 
     async def run_during(self, other: Callable[[], Awaitable[None]]) -> None:
         """Writes while ``other`` runs. Then waits for one more write to be acknowledged, for at most
@@ -68,18 +68,18 @@ class Writer:
             try:
                 await self._system.put(number % self._keys)
             except self._system.failures as error:
-                self.seen.fail(error)
-                await anyio.sleep(_LOOK_SECONDS)
+                self.seen.record_failure(error)
+                await anyio.sleep(_POLL_SECONDS)
                 continue
-            self._acknowledged.append(time.perf_counter())
-            self.seen.latencies.record(self._acknowledged[-1] - began)
+            self._ack_times.append(time.perf_counter())
+            self.seen.latencies.record(self._ack_times[-1] - began)
             if self._is_stopping:
                 return
 
     def longest_gap(self, since: float) -> float:
         """Returns the longest gap between two acknowledged writes, among the gaps that ended after ``since``.
         Raises LoadFailed if no write was acknowledged since then."""
-        gaps = [after - before for before, after in pairwise(self._acknowledged) if after > since]
+        gaps = [after - before for before, after in pairwise(self._ack_times) if after > since]
         if not gaps:
             raise LoadFailed(f"writes are no longer acknowledged; the last error: {self.seen.last_error!r}")
         return max(gaps)
@@ -92,21 +92,21 @@ async def measure(system: System, arguments: LoaderArguments, begun: Callable[[]
     await Writer(system, keys).run_during(partial(anyio.sleep, arguments.warm_up))
     begun()
     cpu, began = time.process_time(), time.perf_counter()
-    killed = serving_s = 0.0
+    killed_at = serving_s = 0.0
 
     async def kill() -> None:
-        nonlocal killed, serving_s
+        nonlocal killed_at, serving_s
         await anyio.sleep(CALM_SECONDS)
         leader = await system.leader()
-        killed = time.perf_counter()
+        killed_at = time.perf_counter()
         serving_s = await kill_and_wait(pids[leader], lambda: system.serves(leader))
         await anyio.sleep(max(began + seconds - time.perf_counter(), CALM_SECONDS))
 
     writer = Writer(system, keys)
     await writer.run_during(kill)
     writer.seen.seconds, writer.seen.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
-    load = writer.seen.load()
-    load.extra.update(gap_s=writer.longest_gap(killed), serving_s=serving_s)
+    load = writer.seen.to_load()
+    load.extra.update(gap_s=writer.longest_gap(killed_at), serving_s=serving_s)
     return load
 
 
@@ -119,28 +119,28 @@ async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> floa
 
 
 async def wait_for_successor(
-    command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _LOOK_SECONDS
+    command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _POLL_SECONDS
 ) -> float:
     """Waits for the process with the same ``command`` that replaces ``pid``. Returns the seconds from its
     start until it serves. Raises LoadFailed if it is not started, or does not serve, in time."""
-    restarted = await _restarted(command, pid, poll_seconds)
+    restarted_at = await _wait_for_restart(command, pid, poll_seconds)
     with anyio.move_on_after(SERVE_SECONDS):
         while True:
             if await serves():
-                return time.perf_counter() - restarted
+                return time.perf_counter() - restarted_at
             await anyio.sleep(poll_seconds)
     raise LoadFailed(f"the server does not serve {SERVE_SECONDS:g} s after its start")
 
 
-async def _restarted(command: bytes, pid: int, poll_seconds: float) -> float:
+async def _wait_for_restart(command: bytes, pid: int, poll_seconds: float) -> float:
     """Waits for the process that replaces a killed server, and returns its start time as a
     ``time.perf_counter`` value."""
     with anyio.move_on_after(RESTART_SECONDS):
         while True:
-            for other in processes_of(command):
+            for candidate_pid in find_processes(command):
                 try:
-                    if other != pid:
-                        return time.perf_counter() - age_s(other)
+                    if candidate_pid != pid:
+                        return time.perf_counter() - age_s(candidate_pid)
                 except FileNotFoundError:
                     continue  # The process has exited since it was listed.
             await anyio.sleep(poll_seconds)

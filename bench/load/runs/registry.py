@@ -40,7 +40,7 @@ from quorate.bench.load.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.load.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.load.peers.go_clients import GO_CLIENTS
 from quorate.bench.load.peers.postgres_subjects import ON_POSTGRES
-from quorate.bench.load.runs.loader import CALLS
+from quorate.bench.load.runs.loader import CALL_WORKLOADS
 from quorate.bench.load.runs.quorate_subject import (
     LOSSY,
     QUORATE,
@@ -50,21 +50,21 @@ from quorate.bench.load.runs.quorate_subject import (
     QuorateSubject,
 )
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import HOLDING
+from quorate.bench.load.runs.workloads import HOLDING_WORKLOADS
 
 
-def _on_loop(loop: str) -> Subject:
+def _make_loop_subject(loop: str) -> Subject:
     return QuorateSubject(
         f"quorate-{loop}",
         f"Quorate, client on {loop}",
-        workloads=frozenset(CALLS),
+        workloads=frozenset(CALL_WORKLOADS),
         needs=loop,
         load_flags=["--loop", loop],
     )
 
 
-_ONE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)
-_OWN: Final[tuple[Subject, ...]] = (
+_SINGLE_NODE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)
+_QUORATE_SUBJECTS: Final[tuple[Subject, ...]] = (
     QUORATE,
     QUORATE_TLS,
     QuorateSubject(
@@ -73,10 +73,10 @@ _OWN: Final[tuple[Subject, ...]] = (
         reads_metrics=True,
         note="the metrics of the first node are read each second",
     ),
-    _on_loop("asyncio"),
-    _on_loop("uvloop"),
+    _make_loop_subject("asyncio"),
+    _make_loop_subject("uvloop"),
     QUORATE_ETCD,
-    _ONE,
+    _SINGLE_NODE,
     QUORATE_EMBEDDED,
     QuorateSubject(
         "quorate-together",
@@ -89,12 +89,14 @@ _OWN: Final[tuple[Subject, ...]] = (
     QuorateSubject(
         "quorate-bare",
         "Quorate, bare sessions",
-        workloads=HOLDING,
+        workloads=HOLDING_WORKLOADS,
         options=(),
         load_flags=["--system", "quorate-bare"],
         note="the sessions of the Python client, without its event loop",
     ),
 )
-SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
-USUAL: Final = tuple(subject.name for subject in (QUORATE, _ONE, QUORATE_EMBEDDED, *PEERS))
+SUBJECTS: Final = {
+    subject.name: subject for subject in (*_QUORATE_SUBJECTS, *PEERS, *GO_CLIENTS, *ON_POSTGRES)
+}
+DEFAULT_SUBJECTS: Final = tuple(subject.name for subject in (QUORATE, _SINGLE_NODE, QUORATE_EMBEDDED, *PEERS))
 """The systems that are measured unless others are named."""

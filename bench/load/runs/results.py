@@ -105,7 +105,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     series: list[Interval] = []
     """The measurement over time; empty if the load generator does not record it."""
     kinds: dict[str, Calls] = {}
-    """Separate results under the keys ``read`` and ``write``, if the load makes both kinds of calls."""
+    """Separate results under the keys ``read`` and ``write``, if the load makes both kinds of
+    calls."""
     warnings: list[str] = []
     """Reasons to distrust the results, for example that the load generator was the bottleneck, or was
     interrupted."""
@@ -115,7 +116,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     def with_pause_warnings(self) -> Load:
         """Returns a copy with a warning for p50 or p99 if the load generator's own delay makes up half of it
         or more."""
-        found = [
+        pause_warnings = [
             f"the load's own pauses explain half or more of {name}; give it more CPUs or --processes"
             for name, late, latency in (
                 ("p50", self.late_p50_ms, self.p50_ms),
@@ -123,7 +124,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
             )
             if late and late >= latency / 2
         ]
-        return structs.replace(self, warnings=list(dict.fromkeys(self.warnings + found)))
+        return structs.replace(self, warnings=list(dict.fromkeys(self.warnings + pause_warnings)))
 
 
 class Cost(msgspec.Struct, frozen=True, kw_only=True):
@@ -204,8 +205,12 @@ class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
 
     def differences(self, other: MachineInfo) -> list[tuple[str, Any, Any]]:
         """Fields in which two hosts differ, with both values. The measured sync latency is ignored."""
-        mine, others = (structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other))
-        pairs = ((name, getattr(mine, name), getattr(others, name)) for name in self.__struct_fields__)
+        this_host, other_host = (
+            structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other)
+        )
+        pairs = (
+            (name, getattr(this_host, name), getattr(other_host, name)) for name in self.__struct_fields__
+        )
         return [pair for pair in pairs if pair[1] != pair[2]]
 
 
@@ -227,17 +232,17 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     ratios: list[StoredRatio] = []
 
 
-def write(run: Run, path: Path) -> None:
+def write_run(run: Run, path: Path) -> None:
     """Writes a run to a JSON file. Raises OSError."""
-    keep_json(path, run)
+    save_json(path, run)
 
 
-def keep_json(path: Path, value: Any) -> None:
+def save_json(path: Path, value: Any) -> None:
     """Writes a value as indented JSON. Raises OSError."""
-    keep(path, msgspec.json.format(msgspec.json.encode(value), indent=1) + b"\n")
+    save_atomically(path, msgspec.json.format(msgspec.json.encode(value), indent=1) + b"\n")
 
 
-def keep(path: Path, data: bytes) -> None:
+def save_atomically(path: Path, data: bytes) -> None:
     """Replaces a file atomically, so that it is never half written, and follows symbolic links. Writes in
     place if the path is a device, or if its directory is not writable. Raises OSError with ``path``."""
     target = path.resolve()
@@ -245,21 +250,21 @@ def keep(path: Path, data: bytes) -> None:
         if target.exists() and not (target.is_file() and os.access(target.parent, os.W_OK)):
             target.write_bytes(data)
         else:
-            _replace(target, data)
+            _replace_file(target, data)
     except OSError as error:
         raise OSError(error.errno, error.strerror, str(path)) from error
 
 
-def _replace(file: Path, data: bytes) -> None:
-    beside = file.with_name(file.name + ".new")
+def _replace_file(file: Path, data: bytes) -> None:
+    temporary = file.with_name(file.name + ".new")
     try:
-        beside.write_bytes(data)
-        beside.replace(file)
+        temporary.write_bytes(data)
+        temporary.replace(file)
     finally:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
-def read(path: Path) -> Run:
+def read_run(path: Path) -> Run:
     """Reads a run from a JSON file. Raises ValueError if its content is invalid, or OSError."""
     data = path.read_bytes()
     try:

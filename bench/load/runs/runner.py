@@ -17,14 +17,23 @@ from typing import Final, Protocol
 
 import msgspec
 
-from quorate.bench.harness.launcher import Child, a_directory
+from quorate.bench.harness.launcher import Child, temporary_directory
 from quorate.bench.load.runs.idle import WATCHING
 from quorate.bench.load.runs.medians import with_ratios
 from quorate.bench.load.runs.plan import START_S, ClusterPlan, Plan, Step
-from quorate.bench.load.runs.progress import PROGRESS
-from quorate.bench.load.runs.recording import BEGUN, ENDED
-from quorate.bench.load.runs.results import Cost, Failed, Load, Measurement, Run, Shape, SubjectInfo, write
-from quorate.bench.load.runs.sampling import Meter, spent
+from quorate.bench.load.runs.progress import PROGRESS_PREFIX
+from quorate.bench.load.runs.recording import BEGUN_LINE, ENDED_LINE
+from quorate.bench.load.runs.results import (
+    Cost,
+    Failed,
+    Load,
+    Measurement,
+    Run,
+    Shape,
+    SubjectInfo,
+    write_run,
+)
+from quorate.bench.load.runs.sampling import Meter, read_usage
 from quorate.bench.load.runs.subjects import Cluster, CountsSyncs, HasDatabase, Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
 from quorate.bench.load.targets.capacity import next_rate
@@ -34,24 +43,24 @@ OVERTIME_SECONDS: Final = 180.0
 """A load that takes this much longer than expected is killed."""
 _INTERRUPT_SECONDS: Final = 60.0
 """How long to wait for an interrupted load to print its result. A second interrupt ends the wait."""
-_LOOK_SECONDS: Final = 1.0
+_POLL_SECONDS: Final = 1.0
 """How often to check that all servers are still running. Without the check, a client would keep waiting for a
 dead server."""
 _RECEIVE_BYTES: Final = 1 << 16
 _REASON_CHARACTERS: Final = 300
-_WORDS_CHARACTERS: Final = 200
+_LOG_TAIL_CHARACTERS: Final = 200
 
 
-class Follower(Protocol):
+class ProgressListener(Protocol):
     """Shows the progress of a run."""
 
-    def begins(self, what: str, left_s: float) -> None:
+    def on_begin(self, description: str, left_s: float) -> None:
         """Called when a step begins. ``left_s`` is the estimated time for the rest of the run."""
 
-    def progressed(self, line: str) -> None:
+    def on_progress(self, line: str) -> None:
         """Called each second with the load generator's progress line."""
 
-    def ended(self, result: Measurement | Failed) -> None:
+    def on_result(self, result: Measurement | Failed) -> None:
         """Called when a measurement has finished or failed."""
 
 
@@ -77,7 +86,7 @@ class LoadInterrupted(KeyboardInterrupt):
 class Observer(Protocol):
     """Observes processes while a load runs."""
 
-    def begin(self, loader: int) -> None:
+    def begin(self, loader_pid: int) -> None:
         """Called with the load generator's process id when it starts, and again when its warm-up is over."""
 
     def end(self) -> None:
@@ -85,22 +94,22 @@ class Observer(Protocol):
         that counts."""
 
 
-class Costs:
+class CostObserver:
     """Measures the CPU time, memory, disk writes and syncs of a cluster during a load."""
 
     def __init__(self, cluster: Cluster, *, counts_syncs: bool = True) -> None:
         self._cluster: Final = cluster
         self._counts_syncs: Final = counts_syncs
-        self._meter = _meter(cluster, counts_syncs)
-        self.found: Cost | None = None
+        self._meter = _start_meter(cluster, counts_syncs)
+        self.cost: Cost | None = None
 
-    def begin(self, loader: int) -> None:
+    def begin(self, loader_pid: int) -> None:
         """Starts a new measurement, and discards the counts so far."""
-        self._meter = _meter(self._cluster, self._counts_syncs)
+        self._meter = _start_meter(self._cluster, self._counts_syncs)
 
     def end(self) -> None:
         """Stores the cost since :meth:`begin`."""
-        self.found = self._meter.read(self._cluster.pids)
+        self.cost = self._meter.read(self._cluster.pids)
 
 
 @dataclass(slots=True)
@@ -114,22 +123,24 @@ class TimeLeft:
 
     def left_s(self) -> float:
         """Returns the estimated seconds until the run ends."""
-        taken = time.monotonic() - self.began
-        factor = taken / self.expected_s if self.expected_s > START_S else 1.0
+        elapsed = time.monotonic() - self.began
+        factor = elapsed / self.expected_s if self.expected_s > START_S else 1.0
         return max(self.total_s - self.expected_s, 0.0) * factor
 
 
 class Runner:
     """One run of a plan."""
 
-    def __init__(self, plan: Plan, run: Run, path: Path, data: Path | None, follower: Follower) -> None:
+    def __init__(
+        self, plan: Plan, run: Run, path: Path, data: Path | None, listener: ProgressListener
+    ) -> None:
         """``run`` receives the results, and is written to ``path``. ``data`` is the parent of the clusters'
         directories; None means the system's temporary directory."""
         self._plan: Final = plan
         self._path: Final = path
         self._data: Final = data
-        self._follower: Final = follower
-        self._clock: Final = TimeLeft(plan.total_s)
+        self._listener: Final = listener
+        self._time_left: Final = TimeLeft(plan.total_s)
         self._broken: Final[dict[tuple[str, int, int], str]] = {}
         """Clusters that could not be started, with the reason."""
         self.run: Final = run
@@ -137,56 +148,56 @@ class Runner:
     def execute(self) -> None:
         """Makes all measurements. A failed measurement is recorded, and the run continues. Raises OSError if
         results or data cannot be written."""
-        self._clock.began = time.monotonic()
+        self._time_left.began = time.monotonic()
         for batch in self._plan.batches():
-            self._batch(batch)
+            self._run_batch(batch)
 
-    def _batch(self, batch: ClusterPlan) -> None:
+    def _run_batch(self, batch: ClusterPlan) -> None:
         key = (batch.server.server, batch.nodes, batch.groups)
-        left = deque(batch.steps)
-        while left and key not in self._broken:
-            self._follower.begins(f"{batch.server.server} starts", self._clock.left_s())
-            with a_directory(self._data) as directory:
+        remaining_steps = deque(batch.steps)
+        while remaining_steps and key not in self._broken:
+            self._listener.on_begin(f"{batch.server.server} starts", self._time_left.left_s())
+            with temporary_directory(self._data) as directory:
                 try:
                     cluster = batch.server.start(directory, batch.nodes, batch.groups)
                 except (RuntimeError, OSError) as error:
                     self._broken[key] = f"it did not start: {error}"
                 else:
                     try:
-                        self._use(cluster, left)
+                        self._run_steps(cluster, remaining_steps)
                     except RuntimeError as error:
                         self._broken[key] = str(error)
-        self._clock.expected_s += START_S
-        for step in left:
-            self._keep(step, _failed(step, step.shape, self._broken[key]))
+        self._time_left.expected_s += START_S
+        for step in remaining_steps:
+            self._save_result(step, _make_failure(step, step.shape, self._broken[key]))
 
-    def _use(self, cluster: Cluster, left: deque[Step]) -> None:
+    def _run_steps(self, cluster: Cluster, remaining_steps: deque[Step]) -> None:
         """Runs the remaining steps, and then stops the cluster. Returns early after a failed step, which may
         leave the cluster in a bad state."""
         try:
-            while left:
-                step = left.popleft()
+            while remaining_steps:
+                step = remaining_steps.popleft()
                 result = self._measure(step, cluster)
-                self._keep(step, result)
+                self._save_result(step, result)
                 if isinstance(result, Failed):
                     return
                 if (rate := next_rate(self.run, result)) is not None:
                     shape = msgspec.structs.replace(step.shape, rate=rate)
-                    left.appendleft(Step(step.subject, shape, step.repeat))
+                    remaining_steps.appendleft(Step(step.subject, shape, step.repeat))
         finally:
             cluster.stop()
 
-    def _keep(self, step: Step, result: Measurement | Failed) -> None:
-        self._clock.expected_s += self._plan.expected_s(step)
+    def _save_result(self, step: Step, result: Measurement | Failed) -> None:
+        self._time_left.expected_s += self._plan.expected_s(step)
         if isinstance(result, Failed):
             self.run.failed.append(result)
         else:
             self.run.measurements.append(result)
-        write(with_ratios(self.run), self._path)
-        self._follower.ended(result)
+        write_run(with_ratios(self.run), self._path)
+        self._listener.on_result(result)
 
     def _measure(self, step: Step, cluster: Cluster) -> Measurement | Failed:
-        self._follower.begins(describe(step), self._clock.left_s())
+        self._listener.on_begin(describe_step(step), self._time_left.left_s())
         # Some systems have one node whatever was asked for.
         nodes = 1 if isinstance(cluster, HasDatabase) else len(cluster.pids) or 1
         if isinstance(cluster, RunningCluster):
@@ -194,45 +205,48 @@ class Runner:
         shape = msgspec.structs.replace(step.shape, nodes=nodes)
         plan, servers = self._plan, cluster.pids
         try:
-            alone = msgspec.structs.replace(shape, idle_watchers=0)
+            load_shape = msgspec.structs.replace(shape, idle_watchers=0)
             limit_s = plan.expected_s(step) + OVERTIME_SECONDS
-            kind = WORKLOADS[shape.workload]
+            workload = WORKLOADS[shape.workload]
             # Querying the sync counts would noticeably add to the CPU time of idle servers.
-            costs, ends_servers = Costs(cluster, counts_syncs=not kind.holds), kind.ends_servers
+            costs, ends_servers = (
+                CostObserver(cluster, counts_syncs=not workload.holds),
+                workload.ends_servers,
+            )
             with run_idle_watchers(step.subject, cluster, shape, limit_s):
                 load = run_load(
-                    step.subject.load(cluster, alone, plan.seconds, plan.warm_up),
+                    step.subject.load(cluster, load_shape, plan.seconds, plan.warm_up),
                     limit_s,
                     costs,
                     [] if ends_servers else servers,
-                    lambda line: self._follower.progressed(f"{step.subject.name}, {shape.workload}, {line}"),
+                    lambda line: self._listener.on_progress(f"{step.subject.name}, {shape.workload}, {line}"),
                 )
             if ends_servers and shape.workload != "hold-restart" and _count_ended(servers) > 1:
                 raise ServerEnded  # The load killed only one server, so another one crashed.
-            cost = costs.found
+            cost = costs.cost
             if cost is None and cluster.pids and not ends_servers:
                 raise ServerEnded
         except LoadInterrupted as interrupt:
-            self._keep(
+            self._save_result(
                 step,
                 Measurement(
                     subject=step.subject.name,
                     shape=shape,
                     repeat=step.repeat,
                     load=interrupt.load,
-                    cost=costs.found,
+                    cost=costs.cost,
                 ),
             )
             raise
         except (ProcessLookupError, ServerEnded):
-            last = " ".join(cluster.last_words().split())[-_WORDS_CHARACTERS:]
-            return _failed(step, shape, f"{ServerEnded()}; the last output: {last}")
+            log_tail = " ".join(cluster.last_words().split())[-_LOG_TAIL_CHARACTERS:]
+            return _make_failure(step, shape, f"{ServerEnded()}; the last output: {log_tail}")
         except (RuntimeError, OSError) as error:
-            return _failed(step, shape, str(error))
+            return _make_failure(step, shape, str(error))
         return Measurement(subject=step.subject.name, shape=shape, repeat=step.repeat, load=load, cost=cost)
 
 
-def describe(step: Step) -> str:
+def describe_step(step: Step) -> str:
     """Describes a measurement."""
     shape = step.shape
     parts = [f"{step.subject.name}: {shape.workload}, {shape.callers} callers"]
@@ -244,19 +258,19 @@ def describe(step: Step) -> str:
     return ", ".join(parts)
 
 
-def info(subject: Subject) -> SubjectInfo:
+def build_subject_info(subject: Subject) -> SubjectInfo:
     """A system's name, version and notes."""
-    missing = subject.missing()
+    missing = subject.why_unavailable()
     version = "" if missing else subject.version()
     return SubjectInfo(
         name=subject.name, title=subject.title, version=version, note=subject.note, missing=missing
     )
 
 
-def _failed(step: Step, shape: Shape, reason: str) -> Failed:
-    words = " ".join(reason.split())
+def _make_failure(step: Step, shape: Shape, reason: str) -> Failed:
+    one_line = " ".join(reason.split())
     return Failed(
-        subject=step.subject.name, shape=shape, repeat=step.repeat, reason=words[:_REASON_CHARACTERS]
+        subject=step.subject.name, shape=shape, repeat=step.repeat, reason=one_line[:_REASON_CHARACTERS]
     )
 
 
@@ -270,8 +284,8 @@ def run_idle_watchers(subject: Subject, cluster: Cluster, shape: Shape, limit_s:
     if not shape.idle_watchers:
         yield
         return
-    # Every load generator accepts the workload ``write``. With idle watchers, it ignores the workload and the
-    # durations.
+    # Every load generator accepts the workload ``write``. With idle watchers, it ignores the workload and
+    # the durations.
     idle = Shape(workload="write", callers=1, idle_watchers=shape.idle_watchers)
     command = subject.load(cluster, idle, 1.0, 0.0)
     with NamedTemporaryFile() as errors:
@@ -280,7 +294,7 @@ def run_idle_watchers(subject: Subject, cluster: Cluster, shape: Shape, limit_s:
         )
         with child.process as process:
             try:
-                if WATCHING.encode() not in _lines(process, limit_s, cluster.pids):
+                if WATCHING.encode() not in _read_lines(process, limit_s, cluster.pids):
                     raise StepFailed(f"the idle watchers did not start: {child.last_words()}")
                 yield
                 if process.poll() is not None:
@@ -294,17 +308,17 @@ def run_load(
     limit_s: float,
     observer: Observer,
     servers: Sequence[int],
-    progressed: Callable[[str], None] = lambda line: None,
+    on_progress: Callable[[str], None] = lambda line: None,
 ) -> Load:
     """Runs a load generator until it exits, and returns its result. Raises ServerEnded if one of ``servers``
     exits, StepFailed if the load fails, or LoadInterrupted. Errors of the observer propagate."""
     with NamedTemporaryFile() as errors:
         child = Child(command, Path(errors.name), stdout=subprocess.PIPE, process_group=0)
         process = child.process
-        output = _Output(process.pid, observer, progressed)
+        output = _OutputParser(process.pid, observer, on_progress)
         try:
             observer.begin(process.pid)
-            output.read(_lines(process, limit_s, servers))
+            output.read(_read_lines(process, limit_s, servers))
             code = process.wait()
         except KeyboardInterrupt:
             if output.has_begun:
@@ -312,7 +326,7 @@ def run_load(
                     process.send_signal(signal.SIGINT)
                 # If the load prints no result, the original KeyboardInterrupt is raised again.
                 with suppress(RuntimeError, OSError, msgspec.DecodeError):
-                    output.read(_lines(process, _INTERRUPT_SECONDS, ()))
+                    output.read(_read_lines(process, _INTERRUPT_SECONDS, ()))
                     raise LoadInterrupted(msgspec.json.decode(output.last, type=Load)) from None
             raise
         finally:
@@ -323,10 +337,10 @@ def run_load(
                 os.killpg(process.pid, signal.SIGKILL)
             child.end(signal.SIGKILL)
         # Calls may succeed although a server crashed. If they failed, the crash is the better reason.
-        _check(servers)
+        _check_servers_alive(servers)
         if code != 0:
-            silent = f"the load exited with code {code}"
-            raise StepFailed(child.last_words() if child.said().strip() else silent)
+            exit_message = f"the load exited with code {code}"
+            raise StepFailed(child.last_words() if child.said().strip() else exit_message)
     try:
         return msgspec.json.decode(output.last, type=Load).with_pause_warnings()
     except msgspec.DecodeError:
@@ -334,7 +348,7 @@ def run_load(
 
 
 @dataclass(slots=True)
-class _Output:
+class _OutputParser:
     """Interprets the lines that a load prints."""
 
     pid: int
@@ -346,40 +360,40 @@ class _Output:
 
     def read(self, lines: Iterator[bytes]) -> None:
         for line in (raw.decode(errors="replace").strip() for raw in lines):
-            if line == BEGUN:
+            if line == BEGUN_LINE:
                 self.has_begun = True
                 self.observer.begin(self.pid)
-            elif line.startswith(PROGRESS):
-                self.progressed(line.removeprefix(PROGRESS))
+            elif line.startswith(PROGRESS_PREFIX):
+                self.progressed(line.removeprefix(PROGRESS_PREFIX))
             elif line:
                 self.last = line
                 # Some loads print no `measured`, so any line may be the end of the measurement.
                 if not self.has_ended:
-                    self.has_ended = line == ENDED
+                    self.has_ended = line == ENDED_LINE
                     self.observer.end()
 
 
-def _lines(process: subprocess.Popen[bytes], limit_s: float, servers: Sequence[int]) -> Iterator[bytes]:
+def _read_lines(process: subprocess.Popen[bytes], limit_s: float, servers: Sequence[int]) -> Iterator[bytes]:
     """The lines that a process prints, as they come. Raises StepFailed after ``limit_s``, or ServerEnded."""
     if process.stdout is None:
         return
-    deadline, rest = time.monotonic() + limit_s, b""
+    deadline, partial_line = time.monotonic() + limit_s, b""
     while True:
-        left = deadline - time.monotonic()
-        if left <= 0:
+        seconds_left = deadline - time.monotonic()
+        if seconds_left <= 0:
             raise StepFailed(f"the load did not end within {limit_s:.0f} s")
-        _check(servers)
-        if not select.select([process.stdout], [], [], min(left, _LOOK_SECONDS))[0]:
+        _check_servers_alive(servers)
+        if not select.select([process.stdout], [], [], min(seconds_left, _POLL_SECONDS))[0]:
             continue
         data = os.read(process.stdout.fileno(), _RECEIVE_BYTES)
-        *lines, rest = (rest + data).split(b"\n")
+        *lines, partial_line = (partial_line + data).split(b"\n")
         yield from lines
         if not data:
-            yield rest
+            yield partial_line
             return
 
 
-def _check(servers: Sequence[int]) -> None:
+def _check_servers_alive(servers: Sequence[int]) -> None:
     if _count_ended(servers):
         raise ServerEnded
 
@@ -388,12 +402,12 @@ def _count_ended(servers: Sequence[int]) -> int:
     ended = 0
     for pid in servers:
         try:
-            spent(pid)
+            read_usage(pid)
         except ProcessLookupError:
             ended += 1
     return ended
 
 
-def _meter(cluster: Cluster, counts_syncs: bool) -> Meter:
+def _start_meter(cluster: Cluster, counts_syncs: bool) -> Meter:
     syncs = cluster.syncs if counts_syncs and isinstance(cluster, CountsSyncs) else None
     return Meter(cluster.pids, syncs, cluster.database_pid if isinstance(cluster, HasDatabase) else None)

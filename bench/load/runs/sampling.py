@@ -12,13 +12,13 @@ from typing import Final, NamedTuple
 from quorate.bench.load.runs.results import Cost
 
 _PROC: Final = Path("/proc")
-_TICKS: Final = os.sysconf("SC_CLK_TCK")
-_STATE, _PARENT, _USER, _SYSTEM, _ENDED_USER, _ENDED_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
+_TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
+_STATE, _PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
 """Indexes of fields in ``/proc/PID/stat``, counted from the field after the program name."""
 
 
 @dataclass(frozen=True, slots=True)
-class Spent:
+class ProcessUsage:
     """The CPU time and disk writes of a process since it started."""
 
     cpu_seconds: float
@@ -26,50 +26,52 @@ class Spent:
     """The bytes written to files; None if the kernel does not report them."""
 
 
-def spent(pid: int) -> Spent:
+def read_usage(pid: int) -> ProcessUsage:
     """The usage of a process so far. Raises ProcessLookupError if it has ended."""
     try:
-        fields = _stat(_PROC / str(pid))
+        fields = _read_stat(_PROC / str(pid))
         written = _written_bytes(pid)
     except FileNotFoundError:
         fields, written = ["X"], None
     if fields[_STATE] in "ZX":
         raise ProcessLookupError(f"there is no process {pid}")
-    return Spent((int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS, written)
+    return ProcessUsage((int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS_PER_SECOND, written)
 
 
-def spent_with_children(pid: int) -> Spent:
+def read_usage_with_children(pid: int) -> ProcessUsage:
     """The usage of a process and its children so far, including exited ones. Raises
     ProcessLookupError."""
     while True:
         children = _children(pid)
-        own = spent(pid)
+        own_usage = read_usage(pid)
         try:
-            fields = _stat(_PROC / str(pid))
-            living = [Spent(_exact_cpu_seconds(child), _written_bytes(child)) for child in children]
+            fields = _read_stat(_PROC / str(pid))
+            child_usages = [
+                ProcessUsage(_exact_cpu_seconds(child), _written_bytes(child)) for child in children
+            ]
         except OSError:
             if _children(pid) == children:
                 raise
             continue
         if _children(pid) == children:  # Otherwise a child that has just ended may count twice.
             break
-    ended = (int(fields[_ENDED_USER]) + int(fields[_ENDED_SYSTEM])) / _TICKS
-    written = [one.written_bytes for one in living if one.written_bytes is not None]
-    return Spent(
-        own.cpu_seconds + ended + sum(one.cpu_seconds for one in living),
-        None if own.written_bytes is None else own.written_bytes + sum(written),
+    exited_children_s = (int(fields[_CHILDREN_USER]) + int(fields[_CHILDREN_SYSTEM])) / _TICKS_PER_SECOND
+    written = [one.written_bytes for one in child_usages if one.written_bytes is not None]
+    return ProcessUsage(
+        own_usage.cpu_seconds + exited_children_s + sum(one.cpu_seconds for one in child_usages),
+        None if own_usage.written_bytes is None else own_usage.written_bytes + sum(written),
     )
 
 
 def _children(pid: int) -> set[int]:
-    found = set()
+    pids = set()
     for entry in _PROC.iterdir():
         try:
-            if entry.name.isdigit() and int(_stat(entry)[_PARENT]) == pid:
-                found.add(int(entry.name))
+            if entry.name.isdigit() and int(_read_stat(entry)[_PARENT]) == pid:
+                pids.add(int(entry.name))
         except OSError:
             continue  # The process has ended, or belongs to another user.
-    return found
+    return pids
 
 
 def _exact_cpu_seconds(pid: int) -> float:
@@ -86,21 +88,21 @@ class ThreadTimes(NamedTuple):
     system: float
 
 
-def threads(pid: int) -> dict[int, ThreadTimes]:
+def read_thread_times(pid: int) -> dict[int, ThreadTimes]:
     """Returns the CPU time of each thread of a process, by thread id. The main thread's id equals the process
     id. Raises ProcessLookupError."""
-    found = {}
+    times = {}
     try:
         for entry in (_PROC / str(pid) / "task").iterdir():
             try:
-                fields, name = _stat(entry), (entry / "comm").read_text().strip()
+                fields, name = _read_stat(entry), (entry / "comm").read_text().strip()
             except (FileNotFoundError, ProcessLookupError):
                 continue  # The thread has ended.
-            user, system = int(fields[_USER]) / _TICKS, int(fields[_SYSTEM]) / _TICKS
-            found[int(entry.name)] = ThreadTimes(name, user, system)
+            user, system = int(fields[_USER]) / _TICKS_PER_SECOND, int(fields[_SYSTEM]) / _TICKS_PER_SECOND
+            times[int(entry.name)] = ThreadTimes(name, user, system)
     except FileNotFoundError:
         raise ProcessLookupError(f"there is no process {pid}") from None
-    return found
+    return times
 
 
 def resident_mb(pid: int) -> float:
@@ -114,7 +116,10 @@ def resident_mb(pid: int) -> float:
 
 def age_s(pid: int) -> float:
     """Returns the seconds since a process started. Raises FileNotFoundError if there is no such process."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - int(_stat(_PROC / str(pid))[_STARTED]) / _TICKS
+    return (
+        time.clock_gettime(time.CLOCK_BOOTTIME)
+        - int(_read_stat(_PROC / str(pid))[_STARTED]) / _TICKS_PER_SECOND
+    )
 
 
 def command_line(pid: int) -> bytes:
@@ -122,21 +127,21 @@ def command_line(pid: int) -> bytes:
     return (_PROC / str(pid) / "cmdline").read_bytes()
 
 
-def processes_of(command: bytes) -> list[int]:
+def find_processes(command: bytes) -> list[int]:
     """Returns the ids of all processes whose command line equals ``command``."""
-    found = []
+    pids = []
     for entry in _PROC.iterdir():
         if not entry.name.isdigit():
             continue
         try:
             if command_line(int(entry.name)) == command:
-                found.append(int(entry.name))
+                pids.append(int(entry.name))
         except OSError:
             continue  # The process has ended, or belongs to another user.
-    return found
+    return pids
 
 
-def _stat(process: Path) -> list[str]:
+def _read_stat(process: Path) -> list[str]:
     """Returns the fields that follow the program name in the ``stat`` file of a process or thread."""
     return (process / "stat").read_text().rpartition(")")[2].split()
 
@@ -159,31 +164,34 @@ class Meter:
         among ``pids`` whose children count too. Its memory and theirs are left out, since they share most of
         it. Raises ProcessLookupError."""
         self._parent: Final = parent
-        self._count: Final = syncs
+        self._count_syncs: Final = syncs
         # Read the CPU time first: busy servers are slow to report their syncs, and the load is already
         # running meanwhile.
-        self._first: Final = {pid: self._spent(pid) for pid in pids}
-        self._syncs: Final = 0 if syncs is None else syncs()
+        self._initial_usage: Final = {pid: self._read_usage(pid) for pid in pids}
+        self._initial_syncs: Final = 0 if syncs is None else syncs()
 
-    def _spent(self, pid: int) -> Spent:
-        return spent_with_children(pid) if pid == self._parent else spent(pid)
+    def _read_usage(self, pid: int) -> ProcessUsage:
+        return read_usage_with_children(pid) if pid == self._parent else read_usage(pid)
 
     def read(self, pids: Sequence[int]) -> Cost | None:
         """Returns the usage since this meter was created. Returns None if ``pids`` is empty, or if a process
         was replaced. Raises ProcessLookupError."""
-        if not pids or set(pids) != self._first.keys():
+        if not pids or set(pids) != self._initial_usage.keys():
             return None
-        last = {pid: self._spent(pid) for pid in pids}
+        current_usage = {pid: self._read_usage(pid) for pid in pids}
         written: int | None = 0
-        for pid, now in last.items():
-            before = self._first[pid].written_bytes
-            if written is None or now.written_bytes is None or before is None:
+        for pid, usage in current_usage.items():
+            before = self._initial_usage[pid].written_bytes
+            if written is None or usage.written_bytes is None or before is None:
                 written = None
             else:
-                written += now.written_bytes - before
+                written += usage.written_bytes - before
         return Cost(
-            cpu_seconds=sum(now.cpu_seconds - self._first[pid].cpu_seconds for pid, now in last.items()),
+            cpu_seconds=sum(
+                usage.cpu_seconds - self._initial_usage[pid].cpu_seconds
+                for pid, usage in current_usage.items()
+            ),
             resident_mb=[round(resident_mb(pid), 1) for pid in pids if pid != self._parent],
             written_bytes=written,
-            syncs=None if self._count is None else self._count() - self._syncs,
+            syncs=None if self._count_syncs is None else self._count_syncs() - self._initial_syncs,
         )

@@ -13,12 +13,12 @@ from urllib.request import urlopen
 import anyio
 import trio
 
-from quorate.bench.harness.program import first_cause
+from quorate.bench.harness.program import first_leaf_error
 from quorate.bench.load.fleet.clients import connected
 from quorate.bench.load.fleet.files import check_servers
 from quorate.bench.load.runs import fanout, recovery
 from quorate.bench.load.runs.idle import keep_watching
-from quorate.bench.load.runs.recording import LoaderArguments, LoadFailed, Pace, Seen
+from quorate.bench.load.runs.recording import CallTally, LoaderArguments, LoadFailed, Pace
 from quorate.bench.load.runs.results import Load
 from quorate.bench.load.targets.connections import REACH_SECONDS, Dialer, connect_node
 from quorate.bench.load.targets.preparation import Preparation
@@ -33,90 +33,92 @@ from quorate.router.wire.connection import Connection, Role
 from quorate.router.wire.frames import FrameKind
 from quorate.router.wire.watchframes import PART_OVERHEAD_BYTES, WatchRequest, encode_watch
 
-Begun = Callable[[], None]
+OnBegin = Callable[[], None]
 """Called when the warm-up is over."""
 FANOUT: Final = "bench-fanout"
-QUIET: Final = "bench-quiet"
+QUIET_MAP: Final = "bench-quiet"
 RECOVERY: Final = "bench-recovery"
 ELECTION: Final = "bench-election"
 _CREDIT_BYTES: Final = 1 << 40
-_REST: Final = struct.Struct(">I")
-_CONNECTING: Final = 16
+_LENGTH_PREFIX: Final = struct.Struct(">I")
+_CONCURRENT_CONNECTS: Final = 16
 """How many watchers connect concurrently. With TLS, each needs four round trips."""
-_LOOK_SECONDS: Final = 0.01
+_POLL_SECONDS: Final = 0.01
 _PROBE_SECONDS: Final = 1.0
 
 
 # --- Elections ----------------------------------------------------------------------------------------
 
 
-async def hand_over(arguments: LoaderArguments, begun: Begun) -> Load:
+async def run_election(arguments: LoaderArguments, begun: OnBegin) -> Load:
     """Runs the ``election`` workload: leadership passes back and forth between two clients. Each latency is
     the time from when the leader begins to resign until the other client leads."""
-    async with connect(arguments.target) as one, connect(arguments.target) as other:
-        elections = [client.election(arguments.prefix + ELECTION) for client in (one, other)]
-        answered = Preparation.of(arguments).answered
-        with answered(after=arguments.warm_up):
+    async with connect(arguments.target) as first_client, connect(arguments.target) as second_client:
+        elections = [client.election(arguments.prefix + ELECTION) for client in (first_client, second_client)]
+        expect_answer = Preparation.from_arguments(arguments).expect_answer
+        with expect_answer(after=arguments.warm_up):
             await HandOvers(arguments.warm_up).run(elections)
         begun()
-        with answered(after=arguments.seconds):
-            seen = await HandOvers(arguments.seconds).run(elections)
-        return seen.load()
+        with expect_answer(after=arguments.seconds):
+            tally = await HandOvers(arguments.seconds).run(elections)
+        return tally.to_load()
 
 
 class HandOvers:
     """Measures leadership handovers between clients for a fixed time."""
 
     def __init__(self, seconds: float) -> None:
-        self._seen: Final = Seen()
+        self._tally: Final = CallTally()
         self._seconds: Final = seconds
-        self._resigned: float | None = None
+        self._resigned_at: float | None = None
         """When the last leader began to resign; None if there was no other candidate."""
 
-    async def run(self, elections: Sequence[Election]) -> Seen:
+    async def run(self, elections: Sequence[Election]) -> CallTally:
         """Has each client campaign repeatedly until the time is up, and returns the handover latencies."""
-        seen, cpu, began = self._seen, time.process_time(), time.perf_counter()
+        tally, cpu, began = self._tally, time.process_time(), time.perf_counter()
         pace = Pace(None, began, self._seconds)
         async with trio.open_nursery() as nursery:
             for number, election in enumerate(elections):
                 nursery.start_soon(self._campaign, election, number, pace)
-        seen.seconds, seen.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
-        return seen
+        tally.seconds, tally.cpu_seconds = time.perf_counter() - began, time.process_time() - cpu
+        return tally
 
     async def _campaign(self, election: Election, number: int, pace: Pace) -> None:
         while pace.next(time.perf_counter()) is not None:
             async with election.campaign(number):
-                if self._resigned is not None:
-                    self._seen.latencies.record(time.perf_counter() - self._resigned)
-                    self._resigned = None
+                if self._resigned_at is not None:
+                    self._tally.latencies.record(time.perf_counter() - self._resigned_at)
+                    self._resigned_at = None
                 while time.perf_counter() < pace.end:
                     if (await election.leadership()).candidates:
-                        self._resigned = time.perf_counter()
+                        self._resigned_at = time.perf_counter()
                         break
 
 
 # --- Watchers -----------------------------------------------------------------------------------------
 
 
-async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
+async def run_fanout(arguments: LoaderArguments, begun: OnBegin) -> Load:
     """Runs the ``fanout`` workload: callers write to a map that is watched by many connections, spread over
     the nodes. Raises QuorateError, OSError or LoadFailed."""
     addresses, board = parse_url(arguments.target).addresses, fanout.Board(arguments.shape.watchers)
     shape, name, dialer = arguments.shape, arguments.prefix + FANOUT, Dialer(arguments.target)
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
-        with Preparation.of(arguments).answered():
-            request = await _watch_request(client, name)
-        accepting = [address for address in addresses if await _accepts(dialer, address, request)]
-        addresses = tuple(accepting) or addresses  # If no node accepts, the first watcher reports why.
+        with Preparation.from_arguments(arguments).expect_answer():
+            request = await _make_watch_request(client, name)
+        accepting_addresses = [address for address in addresses if await _can_watch(dialer, address, request)]
+        addresses = (
+            tuple(accepting_addresses) or addresses
+        )  # If no node accepts, the first watcher reports why.
 
         async def start_watchers(first: int) -> None:
-            for number in board.watchers[first::_CONNECTING]:
+            for number in board.watchers[first::_CONCURRENT_CONNECTS]:
                 receive = partial(board.receive, number)
                 with anyio.fail_after(fanout.SETTLE_SECONDS):
                     await nursery.start(_watch, dialer, addresses[number % len(addresses)], request, receive)
 
         async with trio.open_nursery() as starting:
-            for first in range(_CONNECTING):
+            for first in range(_CONCURRENT_CONNECTS):
                 starting.start_soon(start_watchers, first)
         entries, value = client.map(name, pinned=True), b"x" * shape.value_bytes
         load = await fanout.measure(board, lambda caller: entries.put(caller, value), arguments, begun)
@@ -126,21 +128,21 @@ async def fan_out(arguments: LoaderArguments, begun: Begun) -> Load:
 
 async def watch_idly(arguments: LoaderArguments) -> NoReturn:
     """Keeps idle clients watching one key of a map forever. See ``idle.py``."""
-    count, name = arguments.shape.idle_watchers, arguments.prefix + QUIET
+    count, name = arguments.shape.idle_watchers, arguments.prefix + QUIET_MAP
     check_servers(arguments.pids, count, "--idle-watchers")
-    preparation, watches = Preparation.of(arguments), []
+    preparation, watches = Preparation.from_arguments(arguments), []
     async with (
         connected(arguments.target, count, preparation=preparation) as clients,
         AsyncExitStack() as stack,
     ):
         await preparation.call(partial(clients[0].map(name).put, "key", 0))
         for client in clients:
-            with preparation.answered():
+            with preparation.expect_answer():
                 watches.append(await stack.enter_async_context(client.map(name).watch("key")))
         await keep_watching(watches)
 
 
-async def _watch_request(client: Client, name: str) -> WatchRequest:
+async def _make_watch_request(client: Client, name: str) -> WatchRequest:
     """Creates the map with a put, and returns a request to watch all changes after that put. A watch "from
     now" would start at its replica's current position, and a follower may not have applied the put yet."""
     revision = await client.map(name, pinned=True).put("made", True)
@@ -177,22 +179,22 @@ async def _watch(
     try:
         async with dialer.link(address) as link:
             protocol = Connection(Role.CLIENT)
-            link.send(protocol.sending(dialer.hello(address, "quorate.bench.fanout")))
+            link.send(protocol.prepare_send(dialer.hello(address, "quorate.bench.fanout")))
             while True:
                 for kind, payload in protocol.receive(await link.receive()):
                     if kind == FrameKind.EVENTS:
                         receive(_count_events(payload))
                     elif kind == FrameKind.WELCOME:
-                        link.send(protocol.sending(encode_watch(request)))
+                        link.send(protocol.prepare_send(encode_watch(request)))
                     elif kind == FrameKind.WATCHING:
                         task_status.started()
                     elif kind in (FrameKind.REFUSED, FrameKind.WATCH_ENDED):
                         raise OSError(f"{address} refused the watch: {payload!r}")
     except* LinkLost as lost:
-        raise OSError(f"{address} closed a connection: {first_cause(lost)}") from None
+        raise OSError(f"{address} closed a connection: {first_leaf_error(lost)}") from None
 
 
-async def _accepts(dialer: Dialer, address: str, request: WatchRequest) -> bool:
+async def _can_watch(dialer: Dialer, address: str, request: WatchRequest) -> bool:
     """Whether a node accepts watches. A standby does not, nor does a node that is down."""
     accepts = False
     try:
@@ -208,12 +210,12 @@ async def _accepts(dialer: Dialer, address: str, request: WatchRequest) -> bool:
 
 def _count_events(payload: bytes) -> int:
     """Counts the events in an EVENTS frame by following their length prefixes, without decoding them."""
-    count = at = 0
-    while at < len(payload):
-        end = at + _REST.size + int(_REST.unpack_from(payload, at)[0])
-        at += PART_OVERHEAD_BYTES
-        while at < end:
-            at += _REST.size + int(_REST.unpack_from(payload, at)[0])
+    count = offset = 0
+    while offset < len(payload):
+        end = offset + _LENGTH_PREFIX.size + int(_LENGTH_PREFIX.unpack_from(payload, offset)[0])
+        offset += PART_OVERHEAD_BYTES
+        while offset < end:
+            offset += _LENGTH_PREFIX.size + int(_LENGTH_PREFIX.unpack_from(payload, offset)[0])
             count += 1
     return count
 
@@ -221,7 +223,7 @@ def _count_events(payload: bytes) -> int:
 # --- Recovery -----------------------------------------------------------------------------------------
 
 
-async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
+async def run_recovery(arguments: LoaderArguments, begun: OnBegin) -> Load:
     """Kills the node that leads the group of a map, and writes to the map meanwhile. Raises LoadFailed or
     QuorateError."""
     addresses, pids = parse_url(arguments.target).addresses, arguments.pids
@@ -235,16 +237,16 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
         entries = client.map(arguments.prefix + RECOVERY, pinned=True)
         system = recovery.System(
             put=lambda number: entries.put(number, value),
-            leader=partial(_leader, client, arguments.prefix + RECOVERY, addresses),
+            leader=partial(_find_leader_index, client, arguments.prefix + RECOVERY, addresses),
             serves=lambda number: (
-                _is_ready(health[number]) if health else serves(arguments.target, addresses[number])
+                _is_ready(health[number]) if health else is_serving(arguments.target, addresses[number])
             ),
             failures=(QuorateError,),
         )
         return await recovery.measure(system, arguments, begun)
 
 
-async def _leader(client: Client, name: str, addresses: Sequence[str]) -> int:
+async def _find_leader_index(client: Client, name: str, addresses: Sequence[str]) -> int:
     """Returns the index in ``addresses`` of the node that leads the map's group. Waits until there is a
     leader."""
     shard_map = await client.shard_map()
@@ -255,7 +257,7 @@ async def _leader(client: Client, name: str, addresses: Sequence[str]) -> int:
         for node in status["nodes"]:
             if leader is not None and node["node"] == leader:
                 return addresses.index(node["client"])
-        await trio.sleep(_LOOK_SECONDS)
+        await trio.sleep(_POLL_SECONDS)
 
 
 async def _is_ready(address: str) -> bool:
@@ -269,7 +271,7 @@ async def _is_ready(address: str) -> bool:
     return True
 
 
-async def serves(target: str, address: str) -> bool:
+async def is_serving(target: str, address: str) -> bool:
     """Whether a node accepts clients and knows the leader of every group. Each attempt uses a new client,
     so that no reconnect backoff delays it."""
     host, _, port = address.rpartition(":")

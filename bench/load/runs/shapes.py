@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from quorate.bench.load.runs.options import OPTIONS, chosen
+from quorate.bench.load.runs.options import OPTIONS, non_default_options
 from quorate.bench.load.runs.results import Shape
 
 
@@ -19,7 +19,7 @@ class Dimension(NamedTuple):
     """Formats a value with its unit."""
 
 
-def _counted(noun: str) -> Callable[[int], str]:
+def _make_count_formatter(noun: str) -> Callable[[int], str]:
     return lambda number: f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
@@ -35,14 +35,14 @@ def _format_rate(rate: float | None) -> str:
 
 DIMENSIONS: Final = (
     Dimension("rate", "calls due a second", _format_rate),
-    Dimension("callers", "callers", _counted("caller")),
-    Dimension("clients", "clients", _counted("client")),
-    Dimension("watchers", "watchers", _counted("watcher")),
-    Dimension("idle_watchers", "idle watchers", _counted("idle watcher")),
-    Dimension("groups", "groups", _counted("group")),
+    Dimension("callers", "callers", _make_count_formatter("caller")),
+    Dimension("clients", "clients", _make_count_formatter("client")),
+    Dimension("watchers", "watchers", _make_count_formatter("watcher")),
+    Dimension("idle_watchers", "idle watchers", _make_count_formatter("idle watcher")),
+    Dimension("groups", "groups", _make_count_formatter("group")),
     Dimension("value_bytes", "size of values", format_bytes),
-    Dimension("keys", "keys", _counted("key")),
-    Dimension("nodes", "nodes", _counted("node")),
+    Dimension("keys", "keys", _make_count_formatter("key")),
+    Dimension("nodes", "nodes", _make_count_formatter("node")),
     Dimension("distribution", "distribution of keys", "{} keys".format),
     Dimension("read_share", "share of reads", lambda share: f"{100 * share:g}% reads"),
     Dimension(
@@ -54,31 +54,36 @@ DIMENSIONS: Final = (
 """All properties in which shapes can differ, except the workload."""
 
 
-def varying(shapes: Iterable[Shape]) -> list[Dimension]:
+def varying_dimensions(shapes: Iterable[Shape]) -> list[Dimension]:
     """The dimensions in which the shapes differ."""
-    known = set(shapes)
-    return [one for one in DIMENSIONS if len({getattr(shape, one.name) for shape in known}) > 1]
+    distinct_shapes = set(shapes)
+    return [one for one in DIMENSIONS if len({getattr(shape, one.name) for shape in distinct_shapes}) > 1]
 
 
-def describe(shape: Shape, dimensions: Sequence[Dimension]) -> str:
+def describe_shape(shape: Shape, dimensions: Sequence[Dimension]) -> str:
     """Describes a shape in the given dimensions: ``64 callers, 128 B``."""
     return ", ".join(filter(None, (one.format(getattr(shape, one.name)) for one in dimensions)))
 
 
-def stated(shape: Shape) -> list[Dimension]:
+def notable_dimensions(shape: Shape) -> list[Dimension]:
     """Returns the dimensions worth mentioning when a shape is described on its own. A single client and
     default options are left out."""
-    implied = {*OPTIONS, "clients"} - {*chosen(shape), *(["clients"] if shape.clients > 1 else [])}
+    implied = {*OPTIONS, "clients"} - {
+        *non_default_options(shape),
+        *(["clients"] if shape.clients > 1 else []),
+    }
     if shape.workload == "fanout":
         implied.discard("watchers")
     return [one for one in DIMENSIONS if one.name not in implied]
 
 
-def shared(shapes: Iterable[Shape]) -> str:
+def describe_shared(shapes: Iterable[Shape]) -> str:
     """Describes the dimensions that all shapes share: ``3 nodes, 16 groups``."""
-    known = list(shapes)
-    vary = varying(known)
-    return describe(known[0], [one for one in stated(known[0])[::-1] if one not in vary])
+    all_shapes = list(shapes)
+    differing = varying_dimensions(all_shapes)
+    return describe_shape(
+        all_shapes[0], [one for one in notable_dimensions(all_shapes[0])[::-1] if one not in differing]
+    )
 
 
 def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
@@ -88,14 +93,17 @@ def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
     for shape in shapes:
         by_workload.setdefault(shape.workload, []).append(shape)
     return {
-        shape: describe(shape, vary)
-        for ones in by_workload.values()
-        for vary in [varying(ones) or [one for one in stated(ones[0]) if one.name in ("callers", "clients")]]
-        for shape in ones
+        shape: describe_shape(shape, dimensions)
+        for workload_shapes in by_workload.values()
+        for dimensions in [
+            varying_dimensions(workload_shapes)
+            or [one for one in notable_dimensions(workload_shapes[0]) if one.name in ("callers", "clients")]
+        ]
+        for shape in workload_shapes
     }
 
 
-def order(shape: Shape) -> tuple[Any, ...]:
+def shape_order(shape: Shape) -> tuple[Any, ...]:
     """The sort key for shapes of a workload: closed loops come first."""
     values = (getattr(shape, one.name) for one in DIMENSIONS if one.name != "rate")
     return (shape.rate is not None, shape.rate or 0.0, *values)

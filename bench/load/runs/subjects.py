@@ -77,7 +77,7 @@ class Subject(Protocol):
         """The entries of ``quorate.bench.load.runs.options.OPTIONS`` that this subject's load generator
         supports."""
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         """Returns why this subject cannot run here and what to install, or None if it can run."""
 
     def version(self) -> str:

@@ -23,48 +23,54 @@ from quorate.bench.load.runs.medians import (
     Failures,
     Medians,
     Spread,
-    headline,
+    headline_figure,
 )
-from quorate.bench.load.runs.merging import Merged, merge
+from quorate.bench.load.runs.merging import MergedRuns, merge
 from quorate.bench.load.runs.ratios import REPEATS_MIN, Ratio
 from quorate.bench.load.runs.results import Run, Shape
-from quorate.bench.load.runs.shapes import describe, describe_loads, shared, stated, varying
-from quorate.bench.load.runs.workloads import HOLDING
-from quorate.bench.load.targets.capacity import conclusions
+from quorate.bench.load.runs.shapes import (
+    describe_loads,
+    describe_shape,
+    describe_shared,
+    notable_dimensions,
+    varying_dimensions,
+)
+from quorate.bench.load.runs.workloads import HOLDING_WORKLOADS
+from quorate.bench.load.targets.capacity import describe_searches
 
 WIDTH: Final = 200
 """The line width when the output does not go to a terminal."""
 
 
-def show_here(runs: Sequence[Run], base: str) -> None:
+def print_summary(runs: Sequence[Run], base: str) -> None:
     """Prints all results, and notes on the systems."""
     console = Console(highlight=False, width=None if sys.stdout.isatty() else WIDTH)
     merged = merge(runs, base)
     for workload in merged.workloads:
-        console.print(Text(f"{workload}: {shared(merged.shapes(workload))}", style="bold"))
-        console.print(table(merged, workload))
-    console.print(Text("\n".join(_legend(merged))))
+        console.print(Text(f"{workload}: {describe_shared(merged.shapes(workload))}", style="bold"))
+        console.print(build_table(merged, workload))
+    console.print(Text("\n".join(_legend_lines(merged))))
     for warning in describe_warnings(merged):
         console.print(Text(f"warning: {warning}", style="yellow"), soft_wrap=True)
     for failures in merged.failures:
         console.print(Text(f"failed: {describe_failures(failures)}", style="red"), soft_wrap=True)
     for run in runs:
-        for conclusion in conclusions(run):
+        for conclusion in describe_searches(run):
             console.print(Text(conclusion, style="bold"), soft_wrap=True)
 
 
-def table(merged: Merged, workload: str) -> Table:
+def build_table(merged: MergedRuns, workload: str) -> Table:
     """Builds the table of one workload, with a row for each load and a column for each system."""
-    shapes, subjects = merged.shapes(workload), merged.of(workload)
-    loads, rows = describe_loads(shapes), varying(shapes)
-    shown = Table(box=box.SIMPLE_HEAD, pad_edge=False, leading=1)
-    shown.add_column(Text(", ".join(one.title for one in rows) or "callers"), overflow="fold")
+    shapes, subjects = merged.shapes(workload), merged.subjects_of(workload)
+    loads, dimensions = describe_loads(shapes), varying_dimensions(shapes)
+    result_table = Table(box=box.SIMPLE_HEAD, pad_edge=False, leading=1)
+    result_table.add_column(Text(", ".join(one.title for one in dimensions) or "callers"), overflow="fold")
     for subject in subjects:
-        shown.add_column(Text(subject.name), justify="right", overflow="fold")
+        result_table.add_column(Text(subject.name), justify="right", overflow="fold")
     for shape in shapes:
-        cells = (_cell(merged, subject.name, shape) for subject in subjects)
-        shown.add_row(Text(loads[shape]), *cells)
-    return shown
+        cells = (_build_cell(merged, subject.name, shape) for subject in subjects)
+        result_table.add_row(Text(loads[shape]), *cells)
+    return result_table
 
 
 def format_figure(value: float) -> str:
@@ -88,7 +94,7 @@ def format_interval(ratio: Ratio) -> str:
 
 def format_ratio(ratio: Ratio, verdict: str, base: str, shape: Shape) -> list[str]:
     """Formats a ratio as two lines, such as ``2.50× quorate's ops/s`` and ``2.10–3.00: better``."""
-    times = f"{format_figure(ratio.times)}× {base}'s {headline(shape).removesuffix(' ms')}"
+    times = f"{format_figure(ratio.times)}× {base}'s {headline_figure(shape).removesuffix(' ms')}"
     return [times, ": ".join(filter(None, (format_interval(ratio), verdict)))]
 
 
@@ -104,54 +110,54 @@ def explain_ratios(base: str) -> str:
 def describe_failures(failures: Failures) -> str:
     """Describes failures in one line: the load, their number, the repeats in which they occurred, and their
     reason."""
-    count = _counted(failures.by_repeat.total(), failures.noun)
-    repeats = _repeats(sorted(failures.by_repeat))
-    return f"{_where(failures.subject, failures.shape)}: {count} ({repeats}): {failures.reason}"
+    count = _format_count(failures.by_repeat.total(), failures.noun)
+    repeats = _format_repeats(sorted(failures.by_repeat))
+    return f"{_describe_load(failures.subject, failures.shape)}: {count} ({repeats}): {failures.reason}"
 
 
-def describe_warnings(merged: Merged) -> Iterator[str]:
+def describe_warnings(merged: MergedRuns) -> Iterator[str]:
     """The warnings of the load generators, each with its load and repeats."""
     for load in merged.medians:
         for warning in dict.fromkeys(text for one in load.measurements for text in one.load.warnings):
             repeats = [one.repeat for one in load.measurements if warning in one.load.warnings]
-            yield f"{_where(load.subject, load.shape)} ({_repeats(repeats)}): {warning}"
+            yield f"{_describe_load(load.subject, load.shape)} ({_format_repeats(repeats)}): {warning}"
 
 
-def failure_totals(merged: Merged, subject: str, shape: Shape) -> list[str]:
+def failure_totals(merged: MergedRuns, subject: str, shape: Shape) -> list[str]:
     """Returns the failure totals over all repeats of one load, as texts such as ``1 failed repeat`` or ``7
     lost locks``."""
     totals: Counter[str] = Counter()
     for failures in merged.failures:
         if (failures.subject, failures.shape) == (subject, shape):
             totals[failures.noun] += failures.by_repeat.total()
-    return [_counted(count, noun) for noun, count in totals.items()]
+    return [_format_count(count, noun) for noun, count in totals.items()]
 
 
-def _counted(count: int, noun: str) -> str:
+def _format_count(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def _repeats(repeats: Sequence[int]) -> str:
+def _format_repeats(repeats: Sequence[int]) -> str:
     return ("repeat " if len(repeats) == 1 else "repeats ") + ", ".join(f"{repeat + 1}" for repeat in repeats)
 
 
-def _where(subject: str, shape: Shape) -> str:
-    return f"{subject}, {shape.workload}, {describe(shape, stated(shape))}"
+def _describe_load(subject: str, shape: Shape) -> str:
+    return f"{subject}, {shape.workload}, {describe_shape(shape, notable_dimensions(shape))}"
 
 
-def _cell(merged: Merged, subject: str, shape: Shape) -> Text:
+def _build_cell(merged: MergedRuns, subject: str, shape: Shape) -> Text:
     medians = merged.find(subject, shape)
-    lines = [Text(line) for line in _figures(medians)] if medians else []
-    if (found := merged.ratio(subject, shape)) is not None:
-        style = {BETTER: "green", WORSE: "yellow"}.get(found[1], "")
-        lines += [Text(line, style=style) for line in format_ratio(*found, merged.base, shape)]
+    lines = [Text(line) for line in _format_figures(medians)] if medians else []
+    if (ratio_and_verdict := merged.ratio(subject, shape)) is not None:
+        style = {BETTER: "green", WORSE: "yellow"}.get(ratio_and_verdict[1], "")
+        lines += [Text(line, style=style) for line in format_ratio(*ratio_and_verdict, merged.base, shape)]
     lines += [Text(total, style="bold red") for total in failure_totals(merged, subject, shape)]
     return Text("\n").join(lines) if lines else Text("–")
 
 
-def _figures(medians: Medians) -> Iterator[str]:
+def _format_figures(medians: Medians) -> Iterator[str]:
     figures = medians.figures
-    if medians.shape.workload not in HOLDING:  # Holders make no calls.
+    if medians.shape.workload not in HOLDING_WORKLOADS:  # Holders make no calls.
         yield format_spread(figures[THROUGHPUT.name], "/s", "{:,.0f}".format)
         yield f"p50 {format_spread(figures[P50.name], ' ms')}"
         yield f"p99 {format_spread(figures[P99.name], ' ms')}"
@@ -161,21 +167,21 @@ def _figures(medians: Medians) -> Iterator[str]:
     yield from (f"{name} {format_spread(spread)}" for name, spread in figures.items() if name not in common)
 
 
-def _legend(merged: Merged) -> Iterator[str]:
+def _legend_lines(merged: MergedRuns) -> Iterator[str]:
     yield (
         "Each cell: operations a second; latency; the CPU time of all servers for each operation, if known."
         " Medians of the repeats (lowest–highest). Failures are totals of all repeats."
     )
     if len(merged.subjects) > 1 and merged.subjects[0].name == merged.base:
         yield explain_ratios(merged.base)
-    if HOLDING.intersection(merged.workloads):
+    if HOLDING_WORKLOADS.intersection(merged.workloads):
         yield (
             "Lock holders: servers_cores and per_client_bytes are those of all servers together while the"
             " holders are idle. × compares servers_cores in hold, and otherwise served_s: the time from the"
             " exit of a node until every client has had an answer."
         )
-    for one in merged.subjects:
-        about = " · ".join(part for part in (one.title, one.version, one.note) if part)
-        yield f"{one.name}: {about}"
-    for one in merged.missing:
-        yield f"{one.name}: not measured: {one.missing or 'it has no results'}"
+    for subject in merged.subjects:
+        description = " · ".join(part for part in (subject.title, subject.version, subject.note) if part)
+        yield f"{subject.name}: {description}"
+    for subject in merged.missing:
+        yield f"{subject.name}: not measured: {subject.missing or 'it has no results'}"

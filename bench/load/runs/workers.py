@@ -19,10 +19,17 @@ import anyio
 import msgspec
 
 from quorate.bench.harness.arguments import show
-from quorate.bench.harness.launcher import Child, a_directory
+from quorate.bench.harness.launcher import Child, temporary_directory
 from quorate.bench.load.runs.adding import add_loads
-from quorate.bench.load.runs.progress import PROGRESS, Tick, print_progress
-from quorate.bench.load.runs.recording import BEGUN, ENDED, LoadFailed, on_interrupt, print_begun, print_ended
+from quorate.bench.load.runs.progress import PROGRESS_PREFIX, Tick, print_progress
+from quorate.bench.load.runs.recording import (
+    BEGUN_LINE,
+    ENDED_LINE,
+    LoadFailed,
+    on_interrupt,
+    print_begun,
+    print_ended,
+)
 from quorate.bench.load.runs.results import Load
 
 _READY: Final = "ready"
@@ -45,7 +52,7 @@ def send_tick(tick: Tick) -> None:
 class _Worker(Child):
     """The parent's handle on a worker process."""
 
-    def line(self) -> str:
+    def read_line(self) -> str:
         """Waits for the next line. Raises LoadFailed if the worker exits instead."""
         assert self.process.stdout is not None
         if line := self.process.stdout.readline():
@@ -55,7 +62,7 @@ class _Worker(Child):
     def expect(self, wanted: str) -> None:
         """Waits for the line ``wanted``, and forwards progress lines meanwhile. Raises LoadFailed on any
         other line."""
-        while (line := self.line()).startswith(PROGRESS):
+        while (line := self.read_line()).startswith(PROGRESS_PREFIX):
             show(line)
         if line != wanted:
             raise LoadFailed(f"a load process printed {line!r} instead of {wanted!r}")
@@ -69,7 +76,7 @@ class _Worker(Child):
 
 def run_workers(count: int) -> Load:
     """Runs this program in ``count`` workers, and returns the sum of their loads. Raises LoadFailed."""
-    with a_directory() as logs, ExitStack() as stack:
+    with temporary_directory() as logs, ExitStack() as stack:
         workers = []
         for number in range(count):
             worker = _Worker(
@@ -88,23 +95,23 @@ def run_workers(count: int) -> Load:
                 worker.expect(_READY)
             for worker in workers:
                 worker.release()
-        return _follow(workers)
+        return _collect_results(workers)
 
 
-def _follow(workers: Sequence[_Worker]) -> Load:
+def _collect_results(workers: Sequence[_Worker]) -> Load:
     def interrupt() -> None:
         for worker in running:
             worker.process.send_signal(signal.SIGINT)
 
     running = list(workers)
     for worker in workers:
-        worker.expect(BEGUN)
+        worker.expect(BEGUN_LINE)
     with on_interrupt(interrupt):
         print_begun()
         while running:
-            lines = {worker: line for worker in running if (line := worker.line()) != ENDED}
+            lines = {worker: line for worker in running if (line := worker.read_line()) != ENDED_LINE}
             running = list(lines)
             if lines:
                 print_progress([msgspec.json.decode(line, type=Tick) for line in lines.values()])
         print_ended()
-        return add_loads([msgspec.json.decode(worker.line(), type=Load) for worker in workers])
+        return add_loads([msgspec.json.decode(worker.read_line(), type=Load) for worker in workers])

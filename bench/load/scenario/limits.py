@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-_V2: Final = Path("/sys/fs/cgroup")
+_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 _PERIOD_US: Final = 10_000
 """The period of a CPU limit. A process that has used its share waits for the next period."""
 _QUOTA_US_MIN: Final = 1000
@@ -51,8 +51,8 @@ class CpuLimit:
         """Raises RuntimeError if no control group can be made."""
         period_us = max(_PERIOD_US, math.ceil(_QUOTA_US_MIN / share))
         quota_us = round(period_us * share)
-        first = {"cpu.cfs_period_us": period_us, "cpu.cfs_quota_us": quota_us}
-        group = _make_group(name, "cpu", first, {"cpu.max": f"{quota_us} {period_us}"})
+        v1_files = {"cpu.cfs_period_us": period_us, "cpu.cfs_quota_us": quota_us}
+        group = _make_group(name, "cpu", v1_files, {"cpu.max": f"{quota_us} {period_us}"})
         if group is None:
             raise RuntimeError("no control group for CPU time can be made here; run this as root")
         self._group: Final = group
@@ -67,18 +67,20 @@ class CpuLimit:
 
 
 def _make_group(
-    name: str, controller: str, first: Mapping[str, object], second: Mapping[str, object]
+    name: str, controller: str, v1_files: Mapping[str, object], v2_files: Mapping[str, object]
 ) -> Path | None:
-    """Creates a cgroup, and returns its path, or None if that fails. ``first`` and ``second`` map control
-    files to their values, for cgroup v1 and v2 respectively."""
-    is_v2 = (_V2 / "cgroup.controllers").exists()
-    group = (_V2 if is_v2 else _V2 / controller / _own_group(controller)) / f"{name}-{os.getpid()}"
+    """Creates a cgroup, and returns its path, or None if that fails. ``v1_files`` and ``v2_files`` map
+    control files to their values, for cgroup v1 and v2 respectively."""
+    is_v2 = (_CGROUP_ROOT / "cgroup.controllers").exists()
+    group = (
+        _CGROUP_ROOT if is_v2 else _CGROUP_ROOT / controller / _own_group(controller)
+    ) / f"{name}-{os.getpid()}"
     try:
         group.mkdir()
     except OSError:
         return None
     try:
-        for file, value in (second if is_v2 else first).items():
+        for file, value in (v2_files if is_v2 else v1_files).items():
             (group / file).write_text(str(value))
     except OSError:
         group.rmdir()

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, TypeVar
 
 import trio
 
-from quorate.bench.harness.launcher import a_directory
+from quorate.bench.harness.launcher import temporary_directory
 from quorate.bench.harness.nodes.cluster import NAMES, Cluster
 from quorate.bench.harness.ports import free_node_port
 from quorate.bench.load.runs import loader
@@ -30,11 +30,11 @@ SETTLE_SECONDS: Final = 3.0
 """How long to wait for a cluster to become idle before it is measured."""
 WARM_UP_SECONDS: Final = 1.0
 _CHECK_SECONDS: Final = 0.5
-AWAY: Final = "n3"
+ABSENT_NODE: Final = "n3"
 """The node that the scenarios stop, so that it must catch up later."""
-STAYED: Final = ("n1", "n2")
+REMAINING_NODES: Final = ("n1", "n2")
 WRITERS: Final = 128
-UNDER_WAY: Final = 50
+ALLOWED_LAG: Final = 50
 """How many entries a node may lag behind and still count as caught up, while clients keep writing."""
 
 
@@ -79,7 +79,7 @@ class Nodes(Cluster):
         the observer propagate."""
         warm_up = min(WARM_UP_SECONDS, seconds)
         command = QUORATE.load(self, shape, seconds, warm_up)
-        return run_load(command, seconds + warm_up + loader.MORE_SECONDS, observer, self.pids)
+        return run_load(command, seconds + warm_up + loader.EXTRA_SECONDS, observer, self.pids)
 
     @property
     def limited_by(self) -> str:
@@ -112,12 +112,12 @@ class Nodes(Cluster):
 
     async def _run(self, work: Callable[..., Awaitable[T]], arguments: Sequence[object]) -> T:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._check)
-            done = await work(*arguments)
+            nursery.start_soon(self._watch_for_exits)
+            result = await work(*arguments)
             nursery.cancel_scope.cancel()
-        return done
+        return result
 
-    async def _check(self) -> None:
+    async def _watch_for_exits(self) -> None:
         while True:
             for name, node in self.nodes.items():
                 if (code := node.process.poll()) is not None:
@@ -126,7 +126,7 @@ class Nodes(Cluster):
 
 
 @contextmanager
-def nodes(
+def start_nodes(
     port: int | None,
     groups: int,
     count: int = len(NAMES),
@@ -138,16 +138,16 @@ def nodes(
 ) -> Iterator[Nodes]:
     """Starts a cluster with its data in a new directory, and stops it when the block exits. ``port`` is the
     first node's port; None picks a free one."""
-    with a_directory(parent) as data:
-        found = Nodes(data, port or free_node_port(count), groups, count, ["--leaders", leaders, *flags])
-        found.log_level = log_level
+    with temporary_directory(parent) as data:
+        cluster = Nodes(data, port or free_node_port(count), groups, count, ["--leaders", leaders, *flags])
+        cluster.log_level = log_level
         try:
             if memory_bytes is not None:
-                found.limit_memory(memory_bytes)
-            found.serve(*found.names)
-            yield found
+                cluster.limit_memory(memory_bytes)
+            cluster.serve(*cluster.names)
+            yield cluster
         finally:
-            found.close()
+            cluster.close()
 
 
 # --- A node that is away, and catches up ---------------------------------------------------------------
@@ -168,19 +168,22 @@ async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
             nursery.start_soon(put)
 
 
-async def catch_up(cluster: Nodes, lacks_max: int = 0) -> int:
-    """Waits until the restarted node lags at most ``lacks_max`` applied entries behind a node that kept
+async def wait_for_catch_up(cluster: Nodes, max_lag: int = 0) -> int:
+    """Waits until the restarted node lags at most ``max_lag`` applied entries behind a node that kept
     running. Returns how many snapshots it has installed."""
     while True:
-        stayed, away = await _status(cluster.url(STAYED[0])), await _status(cluster.url(AWAY))
-        applied = {one["group"]: one["applied"] for one in away["groups"]}
-        lacks = sum(max(one["applied"] - applied.get(one["group"], 0), 0) for one in stayed["groups"])
-        if lacks <= lacks_max:
-            return int(away["snapshots"]["installed"])
+        reference_status, restarted_status = (
+            await _fetch_status(cluster.url(REMAINING_NODES[0])),
+            await _fetch_status(cluster.url(ABSENT_NODE)),
+        )
+        applied = {one["group"]: one["applied"] for one in restarted_status["groups"]}
+        lag = sum(max(one["applied"] - applied.get(one["group"], 0), 0) for one in reference_status["groups"])
+        if lag <= max_lag:
+            return int(restarted_status["snapshots"]["installed"])
         await trio.sleep(0.1)
 
 
-async def _status(url: str) -> Mapping[str, Any]:
+async def _fetch_status(url: str) -> Mapping[str, Any]:
     async with connect(url) as client:
         return await client.status()
 
@@ -191,8 +194,8 @@ async def compare_hashes(url: str) -> int:
     async with connect(url) as client:
         status = await client.status(hashes=True)
     hashes: dict[int, set[str]] = {}
-    for one in status["hashes"]:
-        hashes.setdefault(one["group"], set()).add(one["hash"])
-    if differing := [group for group, found in hashes.items() if len(found) > 1]:
+    for replica in status["hashes"]:
+        hashes.setdefault(replica["group"], set()).add(replica["hash"])
+    if differing := [group for group, group_hashes in hashes.items() if len(group_hashes) > 1]:
         raise RuntimeError(f"replicas differ in groups {differing}")
     return len(status["hashes_missing"])

@@ -20,15 +20,23 @@ from rich.table import Table
 from rich.text import Text
 
 from quorate.bench.harness.arguments import directory, option, say
-from quorate.bench.harness.launcher import product
-from quorate.bench.harness.pages import document
+from quorate.bench.harness.launcher import describe_version
+from quorate.bench.harness.pages import render_document
 from quorate.bench.harness.program import Program
-from quorate.bench.load.runs.elements import STYLE, Measured, origin, plots, swatch, table, word_cell
-from quorate.bench.load.runs.machine import describe
+from quorate.bench.load.runs.elements import (
+    STYLE,
+    MeasuredResults,
+    render_origin,
+    render_plots,
+    render_table,
+    swatch,
+    word_cell,
+)
+from quorate.bench.load.runs.machine import describe_host
 from quorate.bench.load.runs.plots import Panel
-from quorate.bench.load.runs.results import keep, keep_json
+from quorate.bench.load.runs.results import save_atomically, save_json
 from quorate.bench.load.runs.summary import WIDTH
-from quorate.router.small_files import try_to_write
+from quorate.router.small_files import check_file_writable
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,27 +59,33 @@ class Section:
 def add_file_options(program: Program) -> None:
     """Adds ``--data``, ``--json`` and ``--report``."""
     option(program, "--data", "directory for the nodes' temporary data", type=directory, metavar="DIR")
-    option(program, "--json", "save the results in this file", type=_new_file, metavar="FILE")
-    option(program, "--report", "write a page with tables and plots", type=_new_file, metavar="PAGE.html")
+    option(program, "--json", "save the results in this file", type=_parse_output_path, metavar="FILE")
+    option(
+        program,
+        "--report",
+        "write a page with tables and plots",
+        type=_parse_output_path,
+        metavar="PAGE.html",
+    )
 
 
-def _new_file(text: str) -> Path:
+def _parse_output_path(text: str) -> Path:
     """Parses the path of an output file, and checks that it can be written, so that a bad path fails before
     the measurement."""
     try:
-        try_to_write(Path(text))
+        check_file_writable(Path(text))
     except OSError as error:
         raise argparse.ArgumentTypeError(f"{text} cannot be written: {error.strerror}") from None
     return Path(text)
 
 
-def heading(name: str, data: Path | None) -> dict[str, Any]:
+def describe_run(name: str, data: Path | None) -> dict[str, Any]:
     """Returns the common header fields of the results of the program ``name``: start time, version, host and
     command line."""
     return {
         "began": datetime.now(UTC).isoformat(timespec="seconds"),
-        "product": product(),
-        "machine": describe(data or Path(gettempdir())),
+        "product": describe_version(),
+        "machine": describe_host(data or Path(gettempdir())),
         "command": shlex.join(["python", "-m", f"quorate.bench.{name}", *sys.argv[1:]]),
     }
 
@@ -80,7 +94,7 @@ def publish(
     title: str,
     about: str,
     sections: Sequence[Section],
-    measured: Measured,
+    measured: MeasuredResults,
     *,
     json: Path | None,
     report: Path | None,
@@ -88,47 +102,49 @@ def publish(
     """Prints the sections, and then writes the files that were asked for. Raises OSError."""
     console = Console(highlight=False, width=None if sys.stdout.isatty() else WIDTH)
     for section in sections:
-        show(section, console)
+        print_section(section, console)
     if json is not None:
-        keep_json(json, measured)
+        save_json(json, measured)
     if report is not None:
-        keep(report, page(title, about, sections, measured).encode())
+        save_atomically(report, render_page(title, about, sections, measured).encode())
         say(f"the page is in {report}")
 
 
-def show(section: Section, console: Console) -> None:
+def print_section(section: Section, console: Console) -> None:
     """Prints a section."""
     console.print(Text(section.title, style="bold"))
-    shown = Table(box=box.SIMPLE_HEAD, pad_edge=False)
-    for at, title in enumerate(section.head):
-        shown.add_column(Text(title), justify="right" if at else "left", overflow="fold")
+    section_table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
+    for index, title in enumerate(section.head):
+        section_table.add_column(Text(title), justify="right" if index else "left", overflow="fold")
     for row in section.rows:
-        shown.add_row(*map(Text, row))
-    console.print(shown)
+        section_table.add_row(*map(Text, row))
+    console.print(section_table)
     for note in section.notes:
         console.print(Text(note))
     if section.notes:
         console.print()
 
 
-def page(title: str, about: str, sections: Sequence[Section], measured: Measured) -> str:
+def render_page(title: str, about: str, sections: Sequence[Section], measured: MeasuredResults) -> str:
     """The sections as one HTML page."""
     links = " · ".join(f'<a href="#{escape(one.name)}">{escape(one.title)}</a>' for one in sections)
     parts = [
         f"<h1>{escape(title)}</h1><p>{escape(about)}</p><nav>{links}</nav>",
-        *map(_section, sections),
+        *map(_render_section, sections),
         "<h2>Host and command</h2>",
-        origin(measured),
+        render_origin(measured),
     ]
-    return document(title, STYLE, "\n".join(parts))
+    return render_document(title, STYLE, "\n".join(parts))
 
 
-def _section(one: Section) -> str:
-    head = [word_cell(title, "th") if at == 0 else escape(title) for at, title in enumerate(one.head)]
-    rows = [[word_cell(row[0], "th"), *map(escape, row[1:])] for row in one.rows]
-    legend = "".join(f"<span>{swatch(number)}{escape(label)}</span>" for number, label in one.legend)
-    notes = "".join(f"<p>{escape(note)}</p>" for note in one.notes)
+def _render_section(section: Section) -> str:
+    head = [
+        word_cell(title, "th") if index == 0 else escape(title) for index, title in enumerate(section.head)
+    ]
+    rows = [[word_cell(row[0], "th"), *map(escape, row[1:])] for row in section.rows]
+    legend = "".join(f"<span>{swatch(number)}{escape(label)}</span>" for number, label in section.legend)
+    notes = "".join(f"<p>{escape(note)}</p>" for note in section.notes)
     return (
-        f'<section id="{escape(one.name)}"><h2>{escape(one.title)}</h2><p>{escape(one.about)}</p>'
-        f'<div class="legend">{legend}</div>{plots(one.panels)}{table(head, rows)}{notes}</section>'
+        f'<section id="{escape(section.name)}"><h2>{escape(section.title)}</h2><p>{escape(section.about)}</p>'
+        f'<div class="legend">{legend}</div>{render_plots(section.panels)}{render_table(head, rows)}{notes}</section>'
     )

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorate.bench.load.runs.recording import CUT_SHORT
+from quorate.bench.load.runs.recording import INTERRUPTED_WARNING
 from quorate.bench.load.runs.results import Load, Measurement, Run, Shape
 from quorate.bench.load.runs.shapes import describe_loads
 
@@ -24,13 +24,13 @@ USUAL_STEPS: Final = 9
 """The typical number of measurements in one search."""
 _PRECISION: Final = 1.05
 """The search ends when the rate that missed is at most this many times the rate that passed."""
-_KEPT_UP: Final = 0.9
+_MIN_ANSWERED_SHARE: Final = 0.9
 """The share of the offered rate that must be answered for a rate to pass. p99 alone is not enough, since a
 short overload can stay below a generous limit."""
 
 
 @dataclass(slots=True)
-class Search:
+class RateSearch:
     """The search for the highest rate of one system, load and repeat."""
 
     limit_ms: float
@@ -39,26 +39,26 @@ class Search:
     operations_each: int = 1
     """The operations that one call makes: in ``fanout``, an event for each watcher."""
 
-    def _passes(self, rate: float) -> bool:
+    def _is_within_limit(self, rate: float) -> bool:
         load = self.loads[rate]
         is_complete = not load.errors and not load.extra.get("given_up_calls")
         seconds = load.seconds - load.p50_ms / 1000  # Leave out the typical wait for the last answer.
         calls = load.operations / self.operations_each
-        return is_complete and load.p99_ms < self.limit_ms and calls >= _KEPT_UP * rate * seconds
+        return is_complete and load.p99_ms < self.limit_ms and calls >= _MIN_ANSWERED_SHARE * rate * seconds
 
     @property
-    def passed(self) -> float:
+    def highest_passing(self) -> float:
         """The highest rate that stayed within the limit; 0 if none did."""
-        return max(filter(self._passes, self.loads), default=0.0)
+        return max(filter(self._is_within_limit, self.loads), default=0.0)
 
     @property
-    def missed(self) -> float | None:
+    def lowest_failing(self) -> float | None:
         """The lowest rate that missed the limit; None if none did."""
-        return min((rate for rate in self.loads if not self._passes(rate)), default=None)
+        return min((rate for rate in self.loads if not self._is_within_limit(rate)), default=None)
 
     def next_rate(self) -> float | None:
         """The rate to measure next; None if the search is over."""
-        passed, missed = self.passed, self.missed
+        passed, missed = self.highest_passing, self.lowest_failing
         if missed is None:
             return 2 * passed
         middle = float(round((passed + missed) / 2))
@@ -66,42 +66,49 @@ class Search:
         return None if is_over else middle
 
 
-def searches(run: Run, limit_ms: float) -> dict[tuple[str, Shape], dict[int, Search]]:
+def collect_searches(run: Run, limit_ms: float) -> dict[tuple[str, Shape], dict[int, RateSearch]]:
     """The searches of a run: by system and shape without a rate, then by repeat."""
-    found: dict[tuple[str, Shape], dict[int, Search]] = {}
-    for measured in run.measurements:
-        if measured.shape.rate is not None and CUT_SHORT not in measured.load.warnings:
-            repeats = found.setdefault((measured.subject, replace(measured.shape, rate=None)), {})
-            each = measured.shape.watchers if measured.shape.workload == "fanout" else 1
-            search = repeats.setdefault(measured.repeat, Search(limit_ms, operations_each=each))
-            search.loads[measured.shape.rate] = measured.load
-    return found
+    searches_by_load: dict[tuple[str, Shape], dict[int, RateSearch]] = {}
+    for measurement in run.measurements:
+        if measurement.shape.rate is not None and INTERRUPTED_WARNING not in measurement.load.warnings:
+            repeats = searches_by_load.setdefault(
+                (measurement.subject, replace(measurement.shape, rate=None)), {}
+            )
+            operations_per_call = measurement.shape.watchers if measurement.shape.workload == "fanout" else 1
+            search = repeats.setdefault(
+                measurement.repeat, RateSearch(limit_ms, operations_each=operations_per_call)
+            )
+            search.loads[measurement.shape.rate] = measurement.load
+    return searches_by_load
 
 
 def next_rate(run: Run, last: Measurement) -> float | None:
     """Returns the rate to measure after the result ``last``. Returns None if the run is not a rate search, or
     if the search is over or was interrupted."""
-    if run.max_p99_ms is None or CUT_SHORT in last.load.warnings:
+    if run.max_p99_ms is None or INTERRUPTED_WARNING in last.load.warnings:
         return None
-    repeats = searches(run, run.max_p99_ms)[last.subject, replace(last.shape, rate=None)]
+    repeats = collect_searches(run, run.max_p99_ms)[last.subject, replace(last.shape, rate=None)]
     return repeats[last.repeat].next_rate()
 
 
-def conclusions(run: Run) -> Iterator[str]:
+def describe_searches(run: Run) -> Iterator[str]:
     """Yields a line with the highest rate for each system and load. Yields nothing if the run was not a rate
     search."""
     if run.max_p99_ms is None:
         return
-    found = searches(run, run.max_p99_ms)
-    loads = describe_loads(shape for _, shape in found)
-    for (subject, shape), repeats in found.items():
-        rates = sorted(search.passed for search in repeats.values())
+    searches_by_load = collect_searches(run, run.max_p99_ms)
+    loads = describe_loads(shape for _, shape in searches_by_load)
+    for (subject, shape), repeats in searches_by_load.items():
+        rates = sorted(search.highest_passing for search in repeats.values())
         outcome = f"{statistics.median_low(rates):,.0f}/s" if rates[-1] else "none of those tried"
         if len(rates) > 1:
             outcome += f" (median of {len(rates)} searches, {rates[0]:,.0f} to {rates[-1]:,.0f})"
         if any(search.next_rate() is not None for search in repeats.values()):
             outcome += "; the search did not finish"
-        elif any(search.missed and search.loads[search.missed].warnings for search in repeats.values()):
+        elif any(
+            search.lowest_failing and search.loads[search.lowest_failing].warnings
+            for search in repeats.values()
+        ):
             outcome += "; the load itself may be the limit, see the warnings"
-        what = f"{subject}, {shape.workload}, {loads[shape]}"
-        yield f"{what}: highest rate with p99 below {run.max_p99_ms:g} ms: {outcome}"
+        load_label = f"{subject}, {shape.workload}, {loads[shape]}"
+        yield f"{load_label}: highest rate with p99 below {run.max_p99_ms:g} ms: {outcome}"

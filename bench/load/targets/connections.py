@@ -19,7 +19,7 @@ from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, connect
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.links.link import ByteLink
-from quorate.router.session.network.node_requests import listed
+from quorate.router.session.network.node_requests import format_failures
 from quorate.router.tls.certificates import Credentials, with_environment
 from quorate.router.tokens import find_token
 from quorate.router.wire.connection import encode_hello
@@ -28,19 +28,23 @@ REACH_SECONDS: Final = 10
 """How long to wait for a cluster to answer the first calls."""
 
 
-async def reach(target: str) -> None:
+async def check_reachable(target: str) -> None:
     """Raises QuorateError unless a node answers within ``REACH_SECONDS``. Without this check, a load's calls
     would wait forever."""
     async with connect(target) as client:
         with anyio.move_on_after(REACH_SECONDS):
             await client.reach()
             return
-        raise no_answer(client, REACH_SECONDS)
+        raise make_timeout_error(client, REACH_SECONDS)
 
 
-def no_answer(client: Client, seconds: int) -> Unavailable:
+def make_timeout_error(client: Client, seconds: int) -> Unavailable:
     """The error for a timeout, with the reason for each address."""
-    reason = listed(client.failures) if client.failures else "`quorate status` shows the nodes that are up"
+    reason = (
+        format_failures(client.failures)
+        if client.failures
+        else "`quorate status` shows the nodes that are up"
+    )
     return Unavailable(f"no answer within {seconds} s: {reason}")
 
 

@@ -37,9 +37,9 @@ def connect(target: str, number: int = 0, **options: Any) -> Any:
     its gRPC channel."""
     cluster = parse_target(target)
     address = cluster.addresses[number % len(cluster.addresses)]
-    user, password = _login() if "://" in target else (None, None)
+    user, password = _read_login() if "://" in target else (None, None)
     if cluster.tls is not None:
-        channel = grpc.aio.secure_channel(address, _credentials(cluster.tls), list(options.items()))
+        channel = grpc.aio.secure_channel(address, _load_credentials(cluster.tls), list(options.items()))
         return _TlsClient(channel, user, password)
     host, _, port = address.rpartition(":")
     if user is None:
@@ -47,7 +47,7 @@ def connect(target: str, number: int = 0, **options: Any) -> Any:
     return _PlainClient(user, password, host=host, port=int(port), options=options)
 
 
-def _login() -> tuple[str | None, str | None]:
+def _read_login() -> tuple[str | None, str | None]:
     user, password = os.environ.get("ETCDCTL_USER", ""), os.environ.get("ETCDCTL_PASSWORD", "")
     if not password:
         user, _, password = user.partition(":")
@@ -55,7 +55,7 @@ def _login() -> tuple[str | None, str | None]:
 
 
 @cache
-def _credentials(files: Tls) -> Any:
+def _load_credentials(files: Tls) -> Any:
     paths = (files.ca, files.key or files.cert, files.cert)
     return grpc.ssl_channel_credentials(*(Path(path).read_bytes() if path else None for path in paths))
 
@@ -76,7 +76,7 @@ class _Login:
         self._request = rpc.AuthenticateRequest(name=user, password=password)
         self._renew_at: float | None = None
 
-    async def ensure(self, client: Any) -> None:
+    async def ensure_token(self, client: Any) -> None:
         """Logs in if the client has no token, or if its token is due for renewal. Raises ClientError."""
         if client.metadata is not None:
             if self._renew_at is None:
@@ -103,7 +103,7 @@ class _PlainClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
     async def connect(self) -> None:
         """Connects and logs in if necessary. aetcd calls this before each request."""
         await super().connect()
-        await self._login.ensure(self)
+        await self._login.ensure_token(self)
 
 
 class _TlsClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
@@ -120,4 +120,4 @@ class _TlsClient(aetcd.Client):  # type: ignore[misc]  # aetcd has no types.
     async def connect(self) -> None:
         """Logs in if necessary. aetcd calls this before each request."""
         if self._login is not None:
-            await self._login.ensure(self)
+            await self._login.ensure_token(self)

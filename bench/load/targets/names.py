@@ -12,7 +12,7 @@ from typing import Any, Final
 from quorate.primitives.handles.handle import ClientPort, Handle
 from quorate.router.client.openers import Openers
 
-_PROCESS: Final = secrets.token_hex(4)
+_PROCESS_TOKEN: Final = secrets.token_hex(4)
 
 
 def new_prefix() -> str:
@@ -23,7 +23,7 @@ def new_prefix() -> str:
 def caller_name(caller: int) -> str:
     """Returns a name for a caller that is unique across all processes, for a lock or group member that it
     must not share."""
-    return f"{_PROCESS}-{caller}"
+    return f"{_PROCESS_TOKEN}-{caller}"
 
 
 class Prefixed(Openers):
@@ -38,5 +38,5 @@ class Prefixed(Openers):
         """Returns the handle of the prefixed name."""
         return self._client.open(type_name, self._prefix + name, namespace=namespace, **options)
 
-    def _sender(self) -> ClientPort:
-        return self._client._sender()
+    def _get_port(self) -> ClientPort:
+        return self._client._get_port()

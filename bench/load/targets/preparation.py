@@ -15,7 +15,7 @@ from typing import Final
 import anyio
 
 from quorate.bench.harness.arguments import show
-from quorate.bench.load.runs.progress import PROGRESS
+from quorate.bench.load.runs.progress import PROGRESS_PREFIX
 from quorate.bench.load.runs.recording import KEY_BYTES, LoaderArguments, LoadFailed, key_names
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
@@ -27,28 +27,36 @@ BURST_BYTES: Final = 1 << 18
 needs no wait."""
 TASKS_WAITING: Final = 10_000
 """How many tasks are always waiting in the work queue of a work-queue load."""
-ON_ENTRIES: Final = ("write", "read", "read-sequential", "mixed", "sessions")
+ENTRY_WORKLOADS: Final = ("write", "read", "read-sequential", "mixed", "sessions")
 """Workloads that share the map of all entries."""
-_WITH_KEYS: Final = (*ON_ENTRIES, "counter-map", "multimap", "sorted-map", "sorted-set", "kv", *TRANSFERS)
+_WORKLOADS_WITH_KEYS: Final = (
+    *ENTRY_WORKLOADS,
+    "counter-map",
+    "multimap",
+    "sorted-map",
+    "sorted-set",
+    "kv",
+    *TRANSFERS,
+)
 
 
 def prepared_keys(shape: Shape) -> int:
     """The number of keys or tasks that a load writes before its warm-up."""
     if shape.workload in ("work-queue", *DRAINS):
         return TASKS_WAITING
-    return shape.keys if shape.workload in _WITH_KEYS else 0
+    return shape.keys if shape.workload in _WORKLOADS_WITH_KEYS else 0
 
 
-def paced_seconds(shape: Shape, groups: int) -> float:
+def preparation_delay_s(shape: Shape, groups: int) -> float:
     """Returns the most seconds that the shape's rate limit adds to the preparation. ``groups`` is the number
     of groups with which each client registers."""
     if shape.rate is None:
         return 0.0
     first_calls = shape.clients * groups + shape.callers if shape.clients > 1 else 0
-    return max(prepared_keys(shape) + first_calls - _burst(shape), 0) / shape.rate
+    return max(prepared_keys(shape) + first_calls - _burst_calls(shape), 0) / shape.rate
 
 
-def _burst(shape: Shape) -> int:
+def _burst_calls(shape: Shape) -> int:
     return max(BURST_BYTES // (shape.value_bytes + KEY_BYTES), 1)
 
 
@@ -63,24 +71,24 @@ class Preparation:
         self._burst: Final = burst
         self._timeout: Final = timeout
         self._reports: Final = reports
-        self._due = -math.inf
+        self._next_allowed_at = -math.inf
         """The time at which the rate limit lets the most recently requested call begin."""
 
     @classmethod
-    def of(cls, arguments: LoaderArguments) -> Preparation:
+    def from_arguments(cls, arguments: LoaderArguments) -> Preparation:
         """The preparation that a load's command line asks for."""
         shape = arguments.shape
         rate = shape.rate if shape.rate and arguments.paces_preparation else math.inf
         # The first worker prepares alone, so it gets the whole rate. The other workers then prepare at the
         # same time, and share it.
-        sharing = shape.processes - 1 if arguments.worker else 1
+        sharing_workers = shape.processes - 1 if arguments.worker else 1
         # The harness's own servers need no timeout: it notices when they exit, and it may have throttled
         # them.
         timeout = math.inf if arguments.pids else ANSWER_SECONDS
-        return cls(rate / sharing, _burst(shape) // sharing, timeout, reports=True)
+        return cls(rate / sharing_workers, _burst_calls(shape) // sharing_workers, timeout, reports=True)
 
     @contextmanager
-    def answered(self, after: float = 0.0) -> Iterator[None]:
+    def expect_answer(self, after: float = 0.0) -> Iterator[None]:
         """Cancels the block and raises LoadFailed if it takes longer than ``after`` seconds plus the
         timeout."""
         with anyio.move_on_after(after + self._timeout) as scope:
@@ -88,31 +96,33 @@ class Preparation:
         if scope.cancelled_caught:
             raise LoadFailed(f"the cluster gave no answer for {self._timeout:g} s; check that it is up")
 
-    async def call(self, make: Callable[[], Awaitable[object]]) -> None:
+    async def call(self, operation: Callable[[], Awaitable[object]]) -> None:
         """Makes one call when the rate allows it. Raises LoadFailed."""
-        await self._wait(1)
-        with self.answered():
-            await make()
+        await self._throttle(1)
+        with self.expect_answer():
+            await operation()
 
     async def fill(
-        self, shape: Shape, write: Callable[[Sequence[str]], Awaitable[object]], most: int
+        self, shape: Shape, write: Callable[[Sequence[str]], Awaitable[object]], batch_max: int
     ) -> None:
-        """Calls ``write`` with all keys of the shape, at most ``most`` at a time. Raises LoadFailed."""
-        names, size = key_names(prepared_keys(shape)), math.ceil(min(most, self._rate))
-        reported = anyio.current_time()
+        """Calls ``write`` with all keys of the shape, at most ``batch_max`` at a time. Raises LoadFailed."""
+        names, size = key_names(prepared_keys(shape)), math.ceil(min(batch_max, self._rate))
+        reported_at = anyio.current_time()
         for start in range(0, len(names), size):
             batch = names[start : start + size]
-            await self._wait(len(batch))
-            with self.answered():
+            await self._throttle(len(batch))
+            with self.expect_answer():
                 await write(batch)
-            if self._reports and anyio.current_time() >= reported + 1:
-                reported = anyio.current_time()
-                show(f"{PROGRESS}preparing: {start + len(batch):,} of {len(names):,} keys written")
+            if self._reports and anyio.current_time() >= reported_at + 1:
+                reported_at = anyio.current_time()
+                show(f"{PROGRESS_PREFIX}preparing: {start + len(batch):,} of {len(names):,} keys written")
 
-    async def _wait(self, calls: int) -> None:
+    async def _throttle(self, calls: int) -> None:
         """Waits until the rate limit allows ``calls`` more calls. It is a token bucket: even after a stall,
         the rate is exceeded by at most the burst."""
         now = anyio.current_time()
-        self._due = max(self._due, now - self._burst / self._rate) + calls / self._rate
-        if self._due > now:
-            await anyio.sleep_until(self._due)
+        self._next_allowed_at = (
+            max(self._next_allowed_at, now - self._burst / self._rate) + calls / self._rate
+        )
+        if self._next_allowed_at > now:
+            await anyio.sleep_until(self._next_allowed_at)

@@ -10,8 +10,8 @@ from quorate.bench.load.runs.options import OPTIONS
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster
-from quorate.bench.load.runs.workloads import HOLDING, HOLDING_MODULE
-from quorate.bench.load.targets.preparation import paced_seconds
+from quorate.bench.load.runs.workloads import HOLDING_MODULE, HOLDING_WORKLOADS
+from quorate.bench.load.targets.preparation import preparation_delay_s
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +47,7 @@ class RunningCluster:
         """The subject's own name, since no other subject shares the cluster."""
         return self.name
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         """Returns None: the subject is available, since the cluster has already answered."""
         return None
 
@@ -69,11 +69,11 @@ class RunningCluster:
             prefix=self.prefix,
             paces_preparation=self.paces_preparation,
         )
-        return arguments.command(HOLDING_MODULE if shape.workload in HOLDING else self.module)
+        return arguments.command(HOLDING_MODULE if shape.workload in HOLDING_WORKLOADS else self.module)
 
     def preparation_s(self, shape: Shape) -> float:
         """Returns the most seconds that the rate limit adds to the preparation of a load."""
-        return paced_seconds(shape, self.groups or 0) if self.paces_preparation else 0.0
+        return preparation_delay_s(shape, self.groups or 0) if self.paces_preparation else 0.0
 
     def last_words(self) -> str:
         """Returns an empty string, because the harness has no access to the servers' logs."""

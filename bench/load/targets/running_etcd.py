@@ -19,19 +19,19 @@ from quorate.bench.load.targets.names import new_prefix
 from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import QuorateError, Unavailable
 
-_WATCHING: Final = frozenset({"fanout", "lock-contended", "idle_watchers"})
+_NEEDS_WATCHES: Final = frozenset({"fanout", "lock-contended", "idle_watchers"})
 """The workloads and options that need watches, which the client does not support over TLS."""
 
 
-async def examine(url: str) -> RunningCluster:
+async def inspect_cluster(url: str) -> RunningCluster:
     """Describes the cluster, and writes nothing. Raises QuorateError if an address does not serve, or if the
     user could not remove the run's keys."""
     cluster = parse_target(url)
     prefix = f"/{cluster.namespace}/{new_prefix()}" if cluster.namespace else new_prefix()
     for number in range(len(cluster.addresses)):
-        async with _client(url, number) as client:
+        async with _open_client(url, number) as client:
             await client.delete_prefix(prefix.encode())
-    async with _client(url, 0) as client:
+    async with _open_client(url, 0) as client:
         members = [member async for member in client.members()]
         try:
             release = (await client.status()).version
@@ -46,8 +46,8 @@ async def examine(url: str) -> RunningCluster:
         nodes=len(members),
         groups=None,
         versions=f"etcd {release}, aetcd {version('aetcd')}",
-        workloads=workloads if cluster.tls is None else workloads - _WATCHING,
-        options=tuple(name for name in OPTIONS if cluster.tls is None or name not in _WATCHING),
+        workloads=workloads if cluster.tls is None else workloads - _NEEDS_WATCHES,
+        options=tuple(name for name in OPTIONS if cluster.tls is None or name not in _NEEDS_WATCHES),
         module=MODULE,
         remove_names=lambda: asyncio.run(remove_names(url, prefix)),
     )
@@ -58,7 +58,7 @@ async def remove_names(url: str, prefix: str) -> None:
     failures = []
     for number in range(len(parse_target(url).addresses)):
         try:
-            async with _client(url, number) as client:
+            async with _open_client(url, number) as client:
                 deleted = True
                 # Repeat, because the last writes of a killed load may arrive after the first deletion.
                 while deleted:
@@ -70,16 +70,18 @@ async def remove_names(url: str, prefix: str) -> None:
 
 
 @asynccontextmanager
-async def _client(url: str, number: int) -> AsyncIterator[Any]:
+async def _open_client(url: str, number: int) -> AsyncIterator[Any]:
     """Opens a client for a ``with`` block that has a timeout. Converts its errors to QuorateError, with the
     address in the message."""
-    where = f"etcd at {parse_target(url).addresses[number]}"
+    server_label = f"etcd at {parse_target(url).addresses[number]}"
     try:
         async with asyncio.timeout(REACH_SECONDS), connect(url, number) as client:
             yield client
     except TimeoutError:
-        raise Unavailable(f"{where}: no answer within {REACH_SECONDS} s") from None
+        raise Unavailable(f"{server_label}: no answer within {REACH_SECONDS} s") from None
     except ConnectionFailedError as error:
-        raise Unavailable(f"{where}: {error}") from None
+        raise Unavailable(f"{server_label}: {error}") from None
     except ClientError as error:
-        raise QuorateError(f"{where}: {error}; set ETCDCTL_USER=NAME:PASSWORD if it needs a login") from None
+        raise QuorateError(
+            f"{server_label}: {error}; set ETCDCTL_USER=NAME:PASSWORD if it needs a login"
+        ) from None

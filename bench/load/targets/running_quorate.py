@@ -8,12 +8,12 @@ from urllib.parse import urlsplit
 
 import trio
 
-from quorate.bench.harness.launcher import product
-from quorate.bench.harness.program import first_cause
+from quorate.bench.harness.launcher import describe_version
+from quorate.bench.harness.program import first_leaf_error
 from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.quorate_subject import QUORATE
 from quorate.bench.load.runs.workloads import WORKLOADS
-from quorate.bench.load.targets.connections import REACH_SECONDS, connect_node, no_answer
+from quorate.bench.load.targets.connections import REACH_SECONDS, connect_node, make_timeout_error
 from quorate.bench.load.targets.names import new_prefix
 from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import PermissionDenied, QuorateError
@@ -25,12 +25,12 @@ from quorate.router.shardmap import ShardMap
 REMOVE_SECONDS: Final = 30
 """The timeout of one deletion. It is long because deleting a group waits until the sessions of a killed load
 have expired."""
-_DELETED_AT_ONCE: Final = 32
+_CONCURRENT_DELETES: Final = 32
 _MEMBER_SECONDS: Final = 5
 """How long to wait for the cluster's other nodes to answer."""
 
 
-async def examine(url: str) -> RunningCluster:
+async def inspect_cluster(url: str) -> RunningCluster:
     """Describes the cluster, and writes nothing. Raises QuorateError if it does not serve, or if the user
     could not remove the run's names."""
     prefix = new_prefix()
@@ -44,7 +44,7 @@ async def examine(url: str) -> RunningCluster:
                 remedy = "to remove its data, the benchmark needs the right admin for the prefix bench-"
                 raise PermissionDenied(f"{error}; {remedy}") from None
             scope.deadline += _MEMBER_SECONDS
-            url = await _with_members(url, shard_map)
+            url = await _add_members_to_url(url, shard_map)
             return RunningCluster(
                 name=QUORATE.name,
                 title=QUORATE.title,
@@ -52,15 +52,15 @@ async def examine(url: str) -> RunningCluster:
                 prefix=prefix,
                 nodes=len(shard_map.nodes),
                 groups=len(set(shard_map.owners)),
-                versions=f"{await _release(client)}; client {product()}",
+                versions=f"{await _fetch_release(client)}; client {describe_version()}",
                 workloads=frozenset(name for name in QUORATE.workloads if not WORKLOADS[name].ends_servers),
                 module=loader.MODULE,
                 remove_names=lambda: trio.run(remove_names, url, prefix),
             )
-        raise no_answer(client, REACH_SECONDS)
+        raise make_timeout_error(client, REACH_SECONDS)
 
 
-async def _with_members(url: str, shard_map: ShardMap) -> str:
+async def _add_members_to_url(url: str, shard_map: ShardMap) -> str:
     """Adds the other nodes to a URL, so that later loads and the clean-up survive the loss of its node. It
     adds only nodes that answer with this cluster's id: behind a tunnel, their addresses may lead
     elsewhere."""
@@ -72,14 +72,14 @@ async def _with_members(url: str, shard_map: ShardMap) -> str:
                 if (await member.shard_map()).cluster_id == shard_map.cluster_id:
                     addresses.append(address)
 
-    others = {node.client_address for node in shard_map.nodes.values()} - {"", *addresses}
+    other_addresses = {node.client_address for node in shard_map.nodes.values()} - {"", *addresses}
     async with trio.open_nursery() as nursery:
-        for address in sorted(others)[: ADDRESSES_MAX - len(addresses)]:
+        for address in sorted(other_addresses)[: ADDRESSES_MAX - len(addresses)]:
             nursery.start_soon(add, address)
     return url.replace(f"//{urlsplit(url).netloc}", f"//{','.join(addresses)}", 1)
 
 
-async def _release(client: Client) -> str:
+async def _fetch_release(client: Client) -> str:
     try:
         nodes = (await client.status())["nodes"]
     except PermissionDenied:  # The user has rights for some names only.
@@ -89,10 +89,10 @@ async def _release(client: Client) -> str:
 
 async def remove_names(url: str, prefix: str) -> None:
     """Deletes the primitives under ``prefix`` in the URL's namespace. Raises QuorateError."""
-    turns, scope = trio.Semaphore(_DELETED_AT_ONCE), trio.move_on_after(REMOVE_SECONDS)
+    limiter, scope = trio.Semaphore(_CONCURRENT_DELETES), trio.move_on_after(REMOVE_SECONDS)
 
     async def delete(handle: Handle) -> None:
-        async with turns:
+        async with limiter:
             await handle.delete()
         scope.deadline = trio.current_time() + REMOVE_SECONDS
 
@@ -105,6 +105,6 @@ async def remove_names(url: str, prefix: str) -> None:
                         for listing in listings:
                             nursery.start_soon(delete, client.open(listing.type, listing.name))
                 except* QuorateError as errors:
-                    raise first_cause(errors) from None
+                    raise first_leaf_error(errors) from None
             return
-        raise no_answer(client, REMOVE_SECONDS)
+        raise make_timeout_error(client, REMOVE_SECONDS)

@@ -1,5 +1,5 @@
 """Measures Celery on Quorate, compared with Redis and RabbitMQ."""
 
-from quorate.bench.harness.program import require
+from quorate.bench.harness.program import require_module
 
-require("tasks", "celery", "celery")
+require_module("tasks", "celery", "celery")

@@ -14,7 +14,7 @@ from celery import Celery
 
 TRANSPORT: Final = "quorate.celery:Transport"
 CONCURRENCY: Final = 2
-TIMES: Final = struct.Struct("dd")
+TIMES_RECORD: Final = struct.Struct("dd")
 """The record that a task appends: when it was sent and when it ran, by the monotonic clock."""
 
 
@@ -31,7 +31,7 @@ def make_app(url: str, times: Path) -> Any:
 
     def note(sent: float) -> None:
         file = os.open(times, os.O_WRONLY | os.O_APPEND)
-        os.write(file, TIMES.pack(sent, time.monotonic()))
+        os.write(file, TIMES_RECORD.pack(sent, time.monotonic()))
         os.close(file)
 
     app.task(name="note", shared=False)(note)

@@ -14,8 +14,8 @@ from kombu import Connection
 
 from quorate.bench.harness.launcher import find_program, run
 from quorate.bench.harness.nodes.cluster import Cluster
-from quorate.bench.harness.ports import free_node_port, free_ports, listens
-from quorate.bench.harness.redis_server import redis_server
+from quorate.bench.harness.ports import find_free_ports, free_node_port, is_listening
+from quorate.bench.harness.redis_server import run_redis_server
 from quorate.bench.harness.servers import Servers, node_names
 from quorate.bench.load.tasks.app import TRANSPORT
 
@@ -26,7 +26,7 @@ _ERLANG_FLAGS: Final = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd 
 """Without these flags, Erlang listens on all interfaces, and leaves an epmd daemon behind."""
 
 
-def _program(name: str, package: str) -> str:
+def _require_program(name: str, package: str) -> str:
     path = find_program(name)
     if path is None:
         raise RuntimeError(f"{name} is not on the PATH; install {package}, or leave it out of --brokers")
@@ -53,17 +53,19 @@ def rabbitmq(directory: Path) -> Iterator[str]:
     """Runs a RabbitMQ cluster of three nodes, and yields the first node's URL. Clients use that node, so it
     leads the queue."""
     server, control, epmd = (
-        _program(name, "rabbitmq-server") for name in ("rabbitmq-server", "rabbitmqctl", "epmd")
+        _require_program(name, "rabbitmq-server") for name in ("rabbitmq-server", "rabbitmqctl", "epmd")
     )
-    epmd_port, *ports = free_ports(1 + 2 * NODES)
+    epmd_port, *ports = find_free_ports(1 + 2 * NODES)
     names = [f"{name}@localhost" for name in node_names(NODES)]
-    members = [f"cluster_formation.classic_config.nodes.{at} = {name}" for at, name in enumerate(names, 1)]
+    members = [
+        f"cluster_formation.classic_config.nodes.{number} = {name}" for number, name in enumerate(names, 1)
+    ]
     members.append("cluster_formation.peer_discovery_backend = classic_config")
     # Written in advance, or else nodes that start together would each write their own cookie.
     cookie = directory / ".erlang.cookie"
     cookie.touch(0o600)
     cookie.write_text(secrets.token_hex())
-    common = {
+    common_env = {
         **os.environ,
         "HOME": str(directory),
         "ERL_EPMD_ADDRESS": "127.0.0.1",
@@ -75,29 +77,29 @@ def rabbitmq(directory: Path) -> Iterator[str]:
         "RABBITMQ_LOG_BASE": str(directory),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
     }
-    mapper, servers = Servers(directory), Servers(directory)
+    port_mapper, servers = Servers(directory), Servers(directory)
     try:
-        mapper.start("epmd", [epmd], common)
-        mapper.wait(lambda: listens(epmd_port))
+        port_mapper.start("epmd", [epmd], common_env)
+        port_mapper.wait(lambda: is_listening(epmd_port))
         for name, port, peer_port in zip(names, ports[:NODES], ports[NODES:], strict=True):
             settings = directory / f"{name}.conf"
             settings.write_text("\n".join([f"listeners.tcp.1 = 127.0.0.1:{port}", *members, ""]))
-            own = {
+            node_env = {
                 "RABBITMQ_NODENAME": name,
                 "RABBITMQ_DIST_PORT": str(peer_port),
                 "RABBITMQ_CONFIG_FILE": str(settings),
             }
-            servers.start(name, [server], {**common, **own})
-        servers.wait(lambda: all(map(listens, ports[:NODES])), RABBITMQ_START_SECONDS)
-        run([control, "--node", names[0], "await_online_nodes", str(NODES)], "rabbitmqctl", env=common)
+            servers.start(name, [server], {**common_env, **node_env})
+        servers.wait(lambda: all(map(is_listening, ports[:NODES])), RABBITMQ_START_SECONDS)
+        run([control, "--node", names[0], "await_online_nodes", str(NODES)], "rabbitmqctl", env=common_env)
         yield f"amqp://127.0.0.1:{ports[0]}"
     finally:
         servers.stop()
-        mapper.stop()
+        port_mapper.stop()
 
 
 BROKERS: Final[dict[str, Callable[[Path], AbstractContextManager[str]]]] = {
     "quorate": quorate,
-    "redis": partial(redis_server, otherwise="leave it out of --brokers"),
+    "redis": partial(run_redis_server, otherwise="leave it out of --brokers"),
     "rabbitmq": rabbitmq,
 }

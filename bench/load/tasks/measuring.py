@@ -12,11 +12,11 @@ from kombu import pools
 
 from quorate.bench.harness.launcher import bench_command
 from quorate.bench.harness.servers import Servers
-from quorate.bench.load.tasks.app import TIMES, make_app
+from quorate.bench.load.tasks.app import TIMES_RECORD, make_app
 
-WARM_UP: Final = 50
+WARM_UP_TASKS: Final = 50
 """How many initial tasks of a new publisher or worker are not measured."""
-SINGLES: Final = 100
+SINGLE_TASKS: Final = 100
 """The number of tasks that are sent one at a time."""
 WAIT_SECONDS: Final = 300.0
 
@@ -50,9 +50,9 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
         sent += count
         return time.monotonic() - start
 
-    def last_times(count: int) -> list[tuple[float, float]]:
-        worker.wait(lambda: file.stat().st_size >= sent * TIMES.size, WAIT_SECONDS)
-        times = list(TIMES.iter_unpack(file.read_bytes()))
+    def wait_for_times(count: int) -> list[tuple[float, float]]:
+        worker.wait(lambda: file.stat().st_size >= sent * TIMES_RECORD.size, WAIT_SECONDS)
+        times = list(TIMES_RECORD.iter_unpack(file.read_bytes()))
         if len(dict(times)) != len(times):
             raise RuntimeError(f"a task ran twice on {url}, so the results would be wrong; measure again")
         return times[-count:]
@@ -60,23 +60,23 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
     with make_app(url, file) as app:
         note = app.tasks["note"]
         try:
-            publish(note, WARM_UP)
+            publish(note, WARM_UP_TASKS)
             publish_seconds = publish(note, tasks)
             command = bench_command("tasks.app", url, str(file))
             worker.start("worker", command, {**os.environ, "C_FORCE_ROOT": "1"})
-            runs = [ran for _, ran in last_times(tasks + 1)]
+            run_times = [ran for _, ran in wait_for_times(tasks + 1)]
             publish(note, tasks)
-            both = last_times(tasks)
-            singles = []
-            for _ in range(SINGLES):
+            concurrent_times = wait_for_times(tasks)
+            single_times = []
+            for _ in range(SINGLE_TASKS):
                 publish(note, 1)
-                singles += last_times(1)
+                single_times += wait_for_times(1)
         finally:
             worker.stop()
             pools.reset()  # kombu shares its connection pools among all applications with the same URL.
     return Round(
         publish=tasks / publish_seconds,
-        run=tasks / (max(runs) - min(runs)),
-        whole=tasks / (max(ran for _, ran in both) - min(began for began, _ in both)),
-        latency_ms=1000 * statistics.median(ran - began for began, ran in singles),
+        run=tasks / (max(run_times) - min(run_times)),
+        whole=tasks / (max(ran for _, ran in concurrent_times) - min(began for began, _ in concurrent_times)),
+        latency_ms=1000 * statistics.median(ran - began for began, ran in single_times),
     )

@@ -25,9 +25,9 @@ from quorate.primitives.types.log.handle import LogEntry
 from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
-BUSY_SECONDS: Final = 0.01
+MAX_HOLD_SECONDS: Final = 0.01
 """The longest time for which the other client holds something."""
-ALONE_SECONDS: Final = 0.1
+EXPECT_BLOCKED_SECONDS: Final = 0.1
 """How long a final check waits to confirm that a call blocks, when nothing should be able to answer it."""
 TASKS: Final = 3
 """Tasks in the work queue, for which the callers contend."""
@@ -50,7 +50,7 @@ class Stage(NamedTuple):
 
     async def pause(self) -> None:
         """Sleeps for a short random time."""
-        await anyio.sleep(self.dice.random() * BUSY_SECONDS)
+        await anyio.sleep(self.dice.random() * MAX_HOLD_SECONDS)
 
 
 class Target:
@@ -66,7 +66,7 @@ class Target:
         if isinstance(result, Held):
             await result.release()
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         """Returns the tasks that keep the primitive busy until they are cancelled."""
         return ()
 
@@ -76,21 +76,21 @@ class Target:
         return True
 
 
-class Guard(Target):
+class LockTarget(Target):
     """A lock or semaphore that the other client keeps acquiring and releasing."""
 
     def __init__(self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call) -> None:
         super().__init__(stage)
         self.calls = calls
-        self._busy: Final = busy
+        self._other_acquirer: Final = busy
         self._acquire_all: Final = acquire_all
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         return (self._hold,)
 
     async def _hold(self) -> None:
         while True:
-            async with self._busy:
+            async with self._other_acquirer:
                 await self.stage.pause()
             await self.stage.pause()
 
@@ -99,49 +99,51 @@ class Guard(Target):
         return grant is not None and bool(await grant.release())
 
 
-def guards(stage: Stage) -> list[Target]:
+def make_lock_targets(stage: Stage) -> list[Target]:
     """Returns the targets for locks of all kinds, semaphores, and read-write locks."""
     client, other, name = stage.client, stage.other, stage.name
     permits, other_permits = (opener.semaphore(name + " pool", permits=PERMITS) for opener in (client, other))
     prices, other_prices = (opener.read_write_lock(name + " prices") for opener in (client, other))
-    again = client.lock(name + " again", reentrant=True)
-    several = _locks(other, name, name + " other")
+    reentrant_lock = client.lock(name + " again", reentrant=True)
+    multi_lock = _open_locks(other, name, name + " other")
 
-    async def work(lock: Acquirer[Any]) -> None:
+    async def hold_briefly(lock: Acquirer[Any]) -> None:
         async with lock:
             await stage.pause()
 
-    async def work_twice() -> None:
-        async with again:
-            await work(again)
+    async def hold_reentrantly() -> None:
+        async with reentrant_lock:
+            await hold_briefly(reentrant_lock)
 
-    def guard(kind: str, open: Callable[[Openers], Acquirer[Any]]) -> Guard:
-        return Guard(stage, {kind: open(client).acquire}, open(other), open(other).try_acquire)
+    def make_target(kind: str, open: Callable[[Openers], Acquirer[Any]]) -> LockTarget:
+        return LockTarget(stage, {kind: open(client).acquire}, open(other), open(other).try_acquire)
 
     calls: dict[str, Call] = {
         "acquire": client.lock(name).acquire,
         "try to acquire": client.lock(name).try_acquire,
-        "work under a lock": partial(work, client.lock(name)),
-        "acquire several": _locks(client, name + " other", name).acquire,
+        "work under a lock": partial(hold_briefly, client.lock(name)),
+        "acquire several": _open_locks(client, name + " other", name).acquire,
     }
     return [
-        Guard(stage, calls, other.lock(name), several.try_acquire),
-        Guard(
+        LockTarget(stage, calls, other.lock(name), multi_lock.try_acquire),
+        LockTarget(
             stage,
-            {"acquire again": work_twice},
+            {"acquire again": hold_reentrantly},
             other.lock(name + " again"),
             other.lock(name + " again").try_acquire,
         ),
-        guard("acquire with a delay", lambda opener: opener.lock(name + " late", delay=BUSY_SECONDS)),
-        guard("lock a key", lambda opener: opener.map(name + " map").lock("key")),
-        guard("lock a sorted key", lambda opener: opener.sorted_map(name + " keys").lock("key")),
-        Guard(
+        make_target(
+            "acquire with a delay", lambda opener: opener.lock(name + " late", delay=MAX_HOLD_SECONDS)
+        ),
+        make_target("lock a key", lambda opener: opener.map(name + " map").lock("key")),
+        make_target("lock a sorted key", lambda opener: opener.sorted_map(name + " keys").lock("key")),
+        LockTarget(
             stage,
             {"take permits": partial(permits.acquire, 2)},
             other_permits,
             partial(other_permits.try_acquire, PERMITS),
         ),
-        Guard(
+        LockTarget(
             stage,
             {"read": prices.read().acquire, "write": prices.write().acquire},
             other_prices.write(),
@@ -150,12 +152,12 @@ def guards(stage: Stage) -> list[Target]:
     ]
 
 
-def _locks(client: Openers, *names: str) -> Locks:
+def _open_locks(client: Openers, *names: str) -> Locks:
     """Opens several locks as one multi-lock handle. It works with any kind of client."""
     return Locks(client.lock(names[0])._port, client.namespace, names)
 
 
-class Elements(Target):
+class QueueTarget(Target):
     """A queue, which must keep all elements that were not delivered, in the order of their offers."""
 
     def __init__(self, stage: Stage) -> None:
@@ -172,7 +174,7 @@ class Elements(Target):
         if result is not None:
             self._delivered.add(result)
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         return (self._offer,)
 
     async def _offer(self) -> None:
@@ -183,35 +185,35 @@ class Elements(Target):
             await self.stage.pause()
 
     async def is_clean(self) -> bool:
-        left = [element for element in self._offered if element not in self._delivered]
-        found = [element async for element in self._queue]
+        expected = [element for element in self._offered if element not in self._delivered]
+        actual = [element async for element in self._queue]
         if self.stage.loses:  # Elements on the way to a client that loses its session are lost.
-            left = [element for element in left if element in found]
-        if found != left:
-            if len(found) == len(left):
-                raise HistoryViolation(f"the queue has {found} instead of {left}")
+            expected = [element for element in expected if element in actual]
+        if actual != expected:
+            if len(actual) == len(expected):
+                raise HistoryViolation(f"the queue has {actual} instead of {expected}")
             return False
         # No call waits any more, so a new element stays.
         await self._queue.offer(-1)
-        if [element async for element in self._queue] != [*left, -1]:
+        if [element async for element in self._queue] != [*expected, -1]:
             raise HistoryViolation("a cancelled call took an element")
         await self._queue.clear()
         return True
 
 
-class Tasks(Target):
+class WorkQueueTarget(Target):
     """A work queue with a few tasks. Every task that a call takes must return to the queue."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        mine = stage.client.work_queue(stage.name + " work")
+        client_queue = stage.client.work_queue(stage.name + " work")
         self.calls = {
-            "take a task": mine.take,
+            "take a task": client_queue.take,
             "next task": self._next,
-            "try to take a task": mine.try_take,
-            "take tasks": partial(mine.take_many, TASKS - 1),
+            "try to take a task": client_queue.try_take,
+            "take tasks": partial(client_queue.take_many, TASKS - 1),
         }
-        self._work: Final = mine.work(TASKS)
+        self._work: Final = client_queue.work(TASKS)
         self._tasks: Final = stage.other.work_queue(stage.name + " work")
 
     async def _next(self) -> Task:
@@ -221,7 +223,7 @@ class Tasks(Target):
         for task in result if isinstance(result, list) else [result]:
             await super().undo(task)
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         return (partial(self._tasks.submit_many, range(TASKS)),)
 
     async def is_clean(self) -> bool:
@@ -234,23 +236,26 @@ class Tasks(Target):
         return True
 
 
-class Candidates(Target):
+class ElectionTarget(Target):
     """An election, in which cancelled campaigns must leave no leader or candidate behind."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        mine = stage.client.election(stage.name + " election")
+        client_election = stage.client.election(stage.name + " election")
         self._election: Final = stage.other.election(stage.name + " election")
-        self.calls = {"campaign": partial(mine.stand, "x"), "lead": partial(self._lead, mine)}
+        self.calls = {
+            "campaign": partial(client_election.stand, "x"),
+            "lead": partial(self._lead, client_election),
+        }
 
     async def _lead(self, election: Any) -> None:
         async with election.campaign("x"):
             await self.stage.pause()
 
-    def works(self) -> Sequence[Call]:
-        return (self._lead_again,)
+    def background_tasks(self) -> Sequence[Call]:
+        return (self._lead_repeatedly,)
 
-    async def _lead_again(self) -> None:
+    async def _lead_repeatedly(self) -> None:
         while True:
             await self._lead(self._election)
             await self.stage.pause()
@@ -260,16 +265,19 @@ class Candidates(Target):
         return leadership.leader is None and not leadership.candidates
 
 
-class Members(Target):
+class GroupJoinTarget(Target):
     """A group that both clients try to join under the same member name."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        mine = stage.client.group(stage.name + " group")
-        self.calls = {"join": partial(mine.join, "x"), "try to join": partial(mine.try_join, "x")}
+        client_group = stage.client.group(stage.name + " group")
+        self.calls = {
+            "join": partial(client_group.join, "x"),
+            "try to join": partial(client_group.try_join, "x"),
+        }
         self._group: Final = stage.other.group(stage.name + " group")
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         return (self._join,)
 
     async def _join(self) -> None:
@@ -282,19 +290,19 @@ class Members(Target):
         return not [member async for member in self._group]
 
 
-class Messages(Target):
+class GroupMessageTarget(Target):
     """Two members of a group that send each other messages. Each message must get its own reply."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        self._mine: Final = stage.client.group(stage.name + " messages")
-        self._theirs: Final = stage.other.group(stage.name + " messages")
+        self._client_group: Final = stage.client.group(stage.name + " messages")
+        self._other_group: Final = stage.other.group(stage.name + " messages")
         self._member: Membership | None = None
         self._numbers: Final = count()
         self.calls = {
             "receive": self._receive,
-            "send": lambda: self._send(partial(self._mine.send, "theirs")),
-            "send to any": lambda: self._send(self._mine.send_any),
+            "send": lambda: self._send(partial(self._client_group.send, "theirs")),
+            "send to any": lambda: self._send(self._client_group.send_any),
         }
 
     async def _send(self, send: Callable[[int], Awaitable[Any]]) -> None:
@@ -312,58 +320,64 @@ class Messages(Target):
             member, message = result
             await member.acknowledge(message, message.value)
 
-    def works(self) -> Sequence[Call]:
-        return self._be_member, self._answer, self._ask
+    def background_tasks(self) -> Sequence[Call]:
+        return self._stay_joined, self._answer, self._ask
 
-    async def _be_member(self) -> None:
+    async def _stay_joined(self) -> None:
         while True:
             try:
-                async with await self._mine.join("mine") as self._member:
+                async with await self._client_group.join("mine") as self._member:
                     await anyio.sleep_forever()
             except SessionLost:
                 if not self.stage.loses:
                     raise
 
     async def _answer(self) -> None:
-        async with await self._theirs.join("theirs") as member:
+        async with await self._other_group.join("theirs") as member:
             async for message in member.messages():
                 await member.acknowledge(message, message.value)
                 await self.stage.pause()
 
     async def _ask(self) -> None:
         while True:
-            await self._send(partial(self._theirs.send, "mine"))
+            await self._send(partial(self._other_group.send, "mine"))
             await self.stage.pause()
 
     async def is_clean(self) -> bool:
-        if [member async for member in self._theirs]:
+        if [member async for member in self._other_group]:
             return False
-        async with await self._theirs.join("last") as member:
-            with anyio.move_on_after(ALONE_SECONDS):
+        async with await self._other_group.join("last") as member:
+            with anyio.move_on_after(EXPECT_BLOCKED_SECONDS):
                 message = await member.receive()
                 raise HistoryViolation(f"message {message.value} of a cancelled call is delivered")
         return True
 
 
-class Parties(Target):
+class BarrierTarget(Target):
     """Two barriers: one is used in rounds with ``enter``, and the other is passed with ``wait``."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        mine, my_gate = (stage.client.barrier(stage.name + end) for end in (" barrier", " gate"))
-        self._barrier, self._gate = (stage.other.barrier(stage.name + end) for end in (" barrier", " gate"))
+        client_barrier, client_gate = (
+            stage.client.barrier(stage.name + suffix) for suffix in (" barrier", " gate")
+        )
+        self._barrier, self._gate = (
+            stage.other.barrier(stage.name + suffix) for suffix in (" barrier", " gate")
+        )
         self.calls = {
-            "enter": mine.enter,
-            "work in a round": partial(self._work, mine),
-            "pass": partial(_pass, my_gate),
+            "enter": client_barrier.enter,
+            "work in a round": partial(self._work, client_barrier),
+            "pass": partial(_pass_barrier, client_gate),
         }
 
     async def _work(self, barrier: Barrier) -> None:
         async with await barrier.enter():
             await self.stage.pause()
 
-    def works(self) -> Sequence[Call]:
-        return partial(self._repeat, self._work, self._barrier), partial(self._repeat, _pass, self._gate)
+    def background_tasks(self) -> Sequence[Call]:
+        return partial(self._repeat, self._work, self._barrier), partial(
+            self._repeat, _pass_barrier, self._gate
+        )
 
     async def _repeat(self, meet: Callable[[Barrier], Awaitable[None]], barrier: Barrier) -> None:
         while True:
@@ -373,13 +387,13 @@ class Parties(Target):
     async def is_clean(self) -> bool:
         if await self._gate.waiting():
             return False
-        with anyio.move_on_after(ALONE_SECONDS):
+        with anyio.move_on_after(EXPECT_BLOCKED_SECONDS):
             await self._barrier.enter()
             raise HistoryViolation("a cancelled call still counts as a party of the barrier")
         return True
 
 
-async def _pass(barrier: Barrier) -> None:
+async def _pass_barrier(barrier: Barrier) -> None:
     """Waits at a barrier, and resets it if it is broken. It breaks when a client loses its session while
     waiting."""
     try:
@@ -388,7 +402,7 @@ async def _pass(barrier: Barrier) -> None:
         await barrier.reset()
 
 
-class Closed(Target):
+class ClosedLatchTarget(Target):
     """A latch that never opens."""
 
     def __init__(self, stage: Stage) -> None:
@@ -396,7 +410,7 @@ class Closed(Target):
         self.calls = {"wait": stage.client.latch(stage.name + " latch").wait}
 
 
-class Entries(Target):
+class SessionEntryTarget(Target):
     """Entries that live as long as the session."""
 
     def __init__(self, stage: Stage) -> None:
@@ -414,9 +428,9 @@ class Entries(Target):
             return partial(sorted_map.remove, await sorted_map.append("x", None, session=True))
 
         async def create() -> Call:
-            made = await tree.create("/x", session=True, sequential=True)
-            assert made is not None, "a sequential node is new"
-            return partial(tree.remove, made)
+            path = await tree.create("/x", session=True, sequential=True)
+            assert path is not None, "a sequential node is new"
+            return partial(tree.remove, path)
 
         self.calls = {"put for the session": put, "append for the session": append, "create a node": create}
 
@@ -428,17 +442,21 @@ class Entries(Target):
         if not self.stage.loses:
             await self._map.clear()
         other, name = self.stage.other, self.stage.name
-        sized = (other.map(name + " bound"), other.sorted_map(name + " sorted"), other.tree(name + " tree"))
-        return not any([await one.size() for one in sized])
+        collections = (
+            other.map(name + " bound"),
+            other.sorted_map(name + " sorted"),
+            other.tree(name + " tree"),
+        )
+        return not any([await one.size() for one in collections])
 
 
-class Leases(Target):
+class LeaseTarget(Target):
     """Leases of a key space, which last as long as the session."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
-        mine = stage.client.kv(stage.name + " leases")
-        self.calls = {"grant a lease": mine.grant, "work with a lease": partial(self._work, mine)}
+        client_kv = stage.client.kv(stage.name + " leases")
+        self.calls = {"grant a lease": client_kv.grant, "work with a lease": partial(self._work, client_kv)}
         self._entries: Final = stage.other.kv(stage.name + " leases")
 
     async def _work(self, entries: Kv) -> None:
@@ -449,7 +467,7 @@ class Leases(Target):
         return not [lease async for lease in self._entries.leases()]
 
 
-class Follower(Target):
+class LogConsumerTarget(Target):
     """A consumer of a log, which must get each entry once and in order."""
 
     def __init__(self, stage: Stage) -> None:
@@ -457,41 +475,52 @@ class Follower(Target):
         self.calls = {"next entry": self._next}
         self._log: Final = stage.other.log(stage.name + " log")
         self._entries: Final[AsyncIterator[LogEntry]] = stage.client.log(stage.name + " log").consume("x")
-        self._turn: Final = anyio.Lock()
-        self._read = 0
+        self._consume_lock: Final = anyio.Lock()
+        self._next_index = 0
         """The index of the next entry; 0 before the first one."""
-        self._appended = 0
+        self._end_index = 0
 
     async def _next(self) -> None:
-        async with self._turn:
+        async with self._consume_lock:
             entry = await anext(self._entries)
-            if self._read not in (0, entry.index):
-                raise HistoryViolation(f"a consumer got entry {entry.index} instead of {self._read}")
-            self._read = entry.index + 1
+            if self._next_index not in (0, entry.index):
+                raise HistoryViolation(f"a consumer got entry {entry.index} instead of {self._next_index}")
+            self._next_index = entry.index + 1
 
-    def works(self) -> Sequence[Call]:
+    def background_tasks(self) -> Sequence[Call]:
         return (self._append,)
 
     async def _append(self) -> None:
         while True:
             # Append only when the consumer has caught up, or else no call would wait.
-            if self._read >= self._appended:
+            if self._next_index >= self._end_index:
                 with anyio.CancelScope(shield=True):
-                    self._appended = await self._log.append(None) + 1
+                    self._end_index = await self._log.append(None) + 1
             await self.stage.pause()
 
     async def is_clean(self) -> bool:
-        while self._read < self._appended:
+        while self._next_index < self._end_index:
             await self._next()
         await self._log.clear()
         return await self._log.forget("x")
 
 
-def targets(stage: Stage) -> list[Target]:
+def make_targets(stage: Stage) -> list[Target]:
     """Returns the targets for all types of primitives."""
-    kinds = (Elements, Tasks, Candidates, Members, Messages, Parties, Closed, Entries, Leases, Follower)
-    return [*guards(stage), *(kind(stage) for kind in kinds)]
+    kinds = (
+        QueueTarget,
+        WorkQueueTarget,
+        ElectionTarget,
+        GroupJoinTarget,
+        GroupMessageTarget,
+        BarrierTarget,
+        ClosedLatchTarget,
+        SessionEntryTarget,
+        LeaseTarget,
+        LogConsumerTarget,
+    )
+    return [*make_lock_targets(stage), *(kind(stage) for kind in kinds)]
 
 
-LOST: Final = (SessionLost, MembershipEnded)
+SESSION_LOST_ERRORS: Final = (SessionLost, MembershipEnded)
 """The errors that calls raise when their client loses its session."""

@@ -35,9 +35,9 @@ LONGEST_SECONDS: Final = 1.0
 """The maximum delay before a call is interrupted varies between ``SHORTEST_SECONDS`` and this value. It grows
 until a third of the calls complete, so that calls are interrupted at all stages on slow hosts, too."""
 GROWTH: Final = 1.1
-EPISODE: Final = 200
+INTERRUPTIONS_PER_PROGRAM: Final = 200
 """After this many interruptions, a new program continues with new primitives."""
-CLOSINGS: Final = 10
+CLOSE_ONE_IN: Final = 10
 """On average, one in this many interruptions closes the client."""
 
 
@@ -45,20 +45,20 @@ class TimeLimit(Exception):
     """Raised by a signal's handler, as by Celery's soft time limit."""
 
 
-def _signal_at(step: int, files: str) -> Callable[[FrameType, str, object], None]:
+def _make_signal_profiler(step: int, files: str) -> Callable[[FrameType, str, object], None]:
     """Returns a profile function that raises ``SIGALRM`` when the main thread enters a function, after
     skipping ``step`` such entries. Only functions in files with ``files`` in their path count."""
-    others = iter(range(step))
+    entries_to_skip = iter(range(step))
 
-    def enter(frame: FrameType, event: str, _: object) -> None:
+    def on_profile_event(frame: FrameType, event: str, _: object) -> None:
         code = frame.f_code
         # Count only fresh calls: Python runs no signal handler at the point where a coroutine resumes.
-        begins = event == "call" and frame.f_lineno == code.co_firstlineno
-        if begins and files in code.co_filename and next(others, None) is None:
+        is_fresh_call = event == "call" and frame.f_lineno == code.co_firstlineno
+        if is_fresh_call and files in code.co_filename and next(entries_to_skip, None) is None:
             sys.setprofile(None)
             signal.raise_signal(signal.SIGALRM)
 
-    return enter
+    return on_profile_event
 
 
 class Program:
@@ -78,24 +78,24 @@ class Program:
         self.results: Final[dict[int, Any]] = {}
         """The result of each call that completed, by the call's number."""
         self.numbers: Final = count()
-        self._longest_seconds = SHORTEST_SECONDS
+        self._max_delay = SHORTEST_SECONDS
         self._profiler: Callable[[FrameType, str, object], None] | None = None
         """Kept alive here: Python 3.11 still calls a profiler that a finalizer has just removed."""
 
     def is_over(self) -> bool:
         return self.supply.interrupted.total() >= self.interruptions
 
-    def seconds(self) -> float:
+    def random_delay(self) -> float:
         """Returns a random delay after which to interrupt a call."""
-        return max(1e-5, self.dice.random() * self._longest_seconds)
+        return max(1e-5, self.dice.random() * self._max_delay)
 
-    def send_signal(self) -> None:
+    def schedule_signal(self) -> None:
         """Schedules ``SIGALRM`` after a random delay, or at a random function entry of the next call. A timer
         alone would rarely hit the short moment in which a result is handed to the program."""
         if self.dice.random() < 0.5:
-            signal.setitimer(signal.ITIMER_REAL, self.seconds())
+            signal.setitimer(signal.ITIMER_REAL, self.random_delay())
         else:
-            self._profiler = _signal_at(self.dice.randrange(self.STEPS), self.FILES)
+            self._profiler = _make_signal_profiler(self.dice.randrange(self.STEPS), self.FILES)
             sys.setprofile(self._profiler)
 
     def calls(self, client: Any, member: Any) -> dict[str, Callable[[], Any]]:
@@ -106,13 +106,13 @@ class Program:
         calls = (elements.take, elements.poll, member.receive, tasks.take, pool.acquire, lock.acquire)
         return dict(zip(KINDS, calls, strict=True))
 
-    def keep(self, number: int) -> Any:
+    def record_result(self, number: int) -> Any:
         """Records the result of call ``number`` if it is a queue element, and adapts the interruption delay.
         Returns any other result, which the caller must release."""
         if number in self.results:
-            self._longest_seconds = max(self._longest_seconds / GROWTH**2, SHORTEST_SECONDS)
+            self._max_delay = max(self._max_delay / GROWTH**2, SHORTEST_SECONDS)
         else:
-            self._longest_seconds = min(self._longest_seconds * GROWTH, LONGEST_SECONDS)
+            self._max_delay = min(self._max_delay * GROWTH, LONGEST_SECONDS)
         result = self.results.pop(number, None)
         if type(result) is int:
             self.supply.taken[number] = result
@@ -123,29 +123,29 @@ class Program:
 # --- Threads ------------------------------------------------------------------------------------------
 
 
-class Threads(Program):
+class ThreadsProgram(Program):
     """A blocking program that is interrupted by signals whose handlers raise in the main thread, by cancelled
     futures, and by another thread that closes its client."""
 
-    is_open = False
+    is_armed = False
     """Whether the signal handler should raise an exception now."""
 
     def run(self) -> None:
-        with self._handling():
+        with self._install_alarm_handler():
             while not self.is_over():
                 with connect_blocking(self.url) as client:
                     name = f"member {next(self.numbers)}"
                     with suppress(QuorateError):  # ``_close`` closes the client on purpose.
                         member = client.group(self.supply.name + " members").join(name)
-                        while not self.is_over() and self.dice.randrange(CLOSINGS):
+                        while not self.is_over() and self.dice.randrange(CLOSE_ONE_IN):
                             self._interrupt(client, self.calls(client, member), member)
                         self._close(client, self.calls(client, member))
 
     @contextmanager
-    def _handling(self) -> Iterator[None]:
+    def _install_alarm_handler(self) -> Iterator[None]:
         def handle(*_: object) -> None:
-            if self.is_open:
-                self.is_open = False
+            if self.is_armed:
+                self.is_armed = False
                 raise self.dice.choice((KeyboardInterrupt, TimeLimit))
 
         previous = signal.signal(signal.SIGALRM, handle)
@@ -158,23 +158,23 @@ class Threads(Program):
         kind, number = self.dice.choice(KINDS), next(self.numbers)
         if self.dice.random() < 0.5:
             future = client.submit(calls[kind])
-            time.sleep(self.seconds())
+            time.sleep(self.random_delay())
             if future.cancel():
                 self.supply.interrupted[f"future of {kind}"] += 1
             else:
                 self.results[number] = future.result()
         else:
             call = calls[kind]
-            self.send_signal()
+            self.schedule_signal()
             try:
-                self.is_open = True
+                self.is_armed = True
                 self.results[number] = call()
-                self.is_open = False
+                self.is_armed = False
             except (KeyboardInterrupt, TimeLimit):
                 self.supply.interrupted[kind] += 1
             finally:
                 sys.setprofile(None)
-        result = self.keep(number)
+        result = self.record_result(number)
         if isinstance(result, Message):
             member.acknowledge(result, result.value)
         elif result is not None:
@@ -182,21 +182,21 @@ class Threads(Program):
 
     def _close(self, client: Any, calls: dict[str, Callable[[], Any]]) -> None:
         """Closes the client while the main thread waits."""
-        closing = threading.Timer(self.seconds(), client.close)
-        closing.start()
+        close_timer = threading.Timer(self.random_delay(), client.close)
+        close_timer.start()
         number = next(self.numbers)
         try:
             self.results[number] = calls[self.dice.choice(KINDS[:2])]()
         except QuorateError:
             self.supply.interrupted["closed"] += 1
-        closing.join()
-        self.keep(number)
+        close_timer.join()
+        self.record_result(number)
 
 
 # --- Event loops --------------------------------------------------------------------------------------
 
 
-class Loops(Program):
+class AsyncProgram(Program):
     """An async program whose main task is interrupted, and whose client is closed while other tasks wait."""
 
     async def main(self) -> None:
@@ -207,14 +207,14 @@ class Loops(Program):
                     name = f"member {next(self.numbers)}"
                     member = await client.group(self.supply.name + " members").join(name)
                     calls = self.calls(client, member)
-                    while not self.is_over() and self.dice.randrange(CLOSINGS):
+                    while not self.is_over() and self.dice.randrange(CLOSE_ONE_IN):
                         await self._interrupt(calls, member)
                     for kind in KINDS[:2]:
                         numbers.append(next(self.numbers))
                         waiting.start_soon(self._wait, numbers[-1], calls[kind])
-                    await anyio.sleep(self.seconds())
+                    await anyio.sleep(self.random_delay())
             for number in numbers:
-                self.keep(number)
+                self.record_result(number)
 
     async def _wait(self, number: int, call: Callable[[], Awaitable[Any]]) -> None:
         try:
@@ -224,9 +224,9 @@ class Loops(Program):
 
     async def _interrupt(self, calls: dict[str, Callable[[], Awaitable[Any]]], member: Any) -> None:
         kind, number = self.dice.choice(KINDS), next(self.numbers)
-        if await self.interrupted(number, calls[kind]):
+        if await self.call_or_interrupt(number, calls[kind]):
             self.supply.interrupted[kind] += 1
-        result = self.keep(number)
+        result = self.record_result(number)
         if isinstance(result, Message):
             await member.acknowledge(result, result.value)
         elif isinstance(result, Task):
@@ -234,12 +234,12 @@ class Loops(Program):
         elif isinstance(result, Held):
             await result.release()
 
-    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+    async def call_or_interrupt(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
         """Stores the result of a call, or interrupts it. Returns whether it was interrupted."""
         raise NotImplementedError
 
 
-class Trio(Loops):
+class TrioProgram(AsyncProgram):
     """A trio program that is interrupted by Ctrl-C, which trio raises in the main task."""
 
     FILES = "/primitives/"
@@ -247,18 +247,18 @@ class Trio(Loops):
 
     def run(self) -> None:
         # As if the user pressed Ctrl-C when the timer expires.
-        previous = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
+        previous_sigalrm = signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
         # Programs that were started in the background ignore SIGINT, so restore its default handler.
-        ignored = signal.signal(signal.SIGINT, signal.default_int_handler)
+        previous_sigint = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             trio.run(trio.lowlevel.enable_ki_protection(self.main))
         finally:
-            signal.signal(signal.SIGALRM, previous)
-            signal.signal(signal.SIGINT, ignored)
+            signal.signal(signal.SIGALRM, previous_sigalrm)
+            signal.signal(signal.SIGINT, previous_sigint)
 
-    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+    async def call_or_interrupt(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
         try:
-            self.send_signal()
+            self.schedule_signal()
             await self._store(number, call)
             signal.setitimer(signal.ITIMER_REAL, 0)
             sys.setprofile(None)
@@ -274,17 +274,17 @@ class Trio(Loops):
         self.results[number] = await call()
 
 
-class Asyncio(Loops):
+class AsyncioProgram(AsyncProgram):
     """An asyncio program that is interrupted by cancelling its main task, which is what Ctrl-C does on
     asyncio."""
 
     def run(self) -> None:
         asyncio.run(self.main())
 
-    async def interrupted(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
+    async def call_or_interrupt(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
         task = asyncio.current_task()
         assert task is not None
-        timer = asyncio.get_running_loop().call_later(self.seconds(), task.cancel)
+        timer = asyncio.get_running_loop().call_later(self.random_delay(), task.cancel)
         try:
             self.results[number] = await call()
             timer.cancel()
@@ -295,10 +295,10 @@ class Asyncio(Loops):
         return False
 
 
-PROGRAMS: Final[dict[str, type[Threads | Trio | Asyncio]]] = {
-    "threads": Threads,
-    "trio": Trio,
-    "asyncio": Asyncio,
+PROGRAMS: Final[dict[str, type[ThreadsProgram | TrioProgram | AsyncioProgram]]] = {
+    "threads": ThreadsProgram,
+    "trio": TrioProgram,
+    "asyncio": AsyncioProgram,
 }
 
 
@@ -311,7 +311,7 @@ def interrupt_randomly(url: str, interruptions: int, seed: int, style: str) -> t
     while interrupted.total() < interruptions:
         name = f"interrupted {seed} {style} {interrupted.total()}"
         with Supply(url, name, seed + taken) as supply:
-            count = min(EPISODE, interruptions - interrupted.total())
+            count = min(INTERRUPTIONS_PER_PROGRAM, interruptions - interrupted.total())
             PROGRAMS[style](supply, url, count, seed + taken).run()
         interrupted += supply.interrupted
         taken += len(supply.taken)

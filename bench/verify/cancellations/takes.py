@@ -26,7 +26,7 @@ from quorate.router.blocking.handles_generated import Client
 KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
 """The kinds of things that programs take."""
 PERMITS: Final = 2
-STOCK: Final = 3
+MAX_STOCK: Final = 3
 """The most elements, tasks or messages that are available at once. It is small, so that calls often wait."""
 PAUSE_SECONDS: Final = 0.004
 """The longest pause between two rounds of refilling."""
@@ -47,14 +47,15 @@ class Supply:
         self.interrupted: Final[Counter[str]] = Counter()
         # A long timeout, since tests may run on slow, shared hosts.
         self._client: Final[Client] = connect(url, session_timeout=60)
-        self._dice: Final = Random(seed)
+        self._random: Final = Random(seed)
         self._is_over: Final = threading.Event()
         self._offered = 0
         self._submitted = 0
         self._messages: list[Future[Any]] = []
         self._errors: list[BaseException] = []
         self._threads: Final = [
-            threading.Thread(target=self._work, args=(step,)) for step in (self._supply, self._move)
+            threading.Thread(target=self._repeat_until_over, args=(step,))
+            for step in (self._refill, self._move)
         ]
 
     def __enter__(self) -> Supply:
@@ -79,30 +80,30 @@ class Supply:
         finally:
             self._client.close()
 
-    def _work(self, step: Any) -> None:
+    def _repeat_until_over(self, step: Any) -> None:
         try:
             while not self._is_over.is_set():
                 step()
         except BaseException as error:
             self._errors.append(error)
 
-    def _supply(self) -> None:
+    def _refill(self) -> None:
         client, name = self._client, self.name
-        time.sleep(self._dice.random() * PAUSE_SECONDS)
-        if client.queue(name + " elements").size() < STOCK:
+        time.sleep(self._random.random() * PAUSE_SECONDS)
+        if client.queue(name + " elements").size() < MAX_STOCK:
             client.queue(name + " elements").offer(self._offered)
             self._offered += 1
-        if client.work_queue(name + " tasks").stats().ready < STOCK:
+        if client.work_queue(name + " tasks").stats().ready < MAX_STOCK:
             client.work_queue(name + " tasks").submit(self._submitted)
             self._submitted += 1
-        if sum(not message.done() for message in self._messages) < STOCK:
+        if sum(not message.done() for message in self._messages) < MAX_STOCK:
             send = client.group(name + " members").send_any
             self._messages.append(client.submit(send, len(self._messages)))
 
     def _move(self) -> None:
         """Moves the slot of a primitive to another group, or a group's leadership to another node."""
-        self._is_over.wait(self._dice.random() * MOVE_SECONDS)
-        client, dice = self._client, self._dice
+        self._is_over.wait(self._random.random() * MOVE_SECONDS)
+        client, dice = self._client, self._random
         shard_map = client.shard_map()
         groups = sorted(shard_map.groups)
         with suppress(QuorateError):  # Another change may be in progress.
@@ -115,8 +116,8 @@ class Supply:
             if info is None:
                 return
             slot = info["partitions"][0]["slot"]
-            others = [group for group in groups if group != shard_map.group(slot)]
-            client.admin("slot-move", dice.choice(others), slot, slot)
+            other_groups = [group for group in groups if group != shard_map.group(slot)]
+            client.admin("slot-move", dice.choice(other_groups), slot, slot)
 
     # --- The account ----------------------------------------------------------------------------------
 
@@ -127,35 +128,41 @@ class Supply:
             for message in self._messages:
                 while not message.done():
                     with suppress(TimeoutError):
-                        got = member.receive(timeout=1)
-                        member.acknowledge(got, got.value)
+                        received = member.receive(timeout=1)
+                        member.acknowledge(received, received.value)
             for number, message in enumerate(self._messages):
                 if message.result().value != number:
                     raise HistoryViolation(f"the reply to message {number} is {message.result().value}")
-        self._until(lambda: client.work_queue(name + " tasks").stats().assigned == 0, "a task is assigned")
+        self._wait_until(
+            lambda: client.work_queue(name + " tasks").stats().assigned == 0, "a task is assigned"
+        )
         stats = client.work_queue(name + " tasks").stats()
         if stats.dead or stats.ready + stats.completed != self._submitted:
             raise HistoryViolation(f"of {self._submitted} tasks, none of which failed, there are {stats}")
         for task in client.work_queue(name + " tasks").tasks():
             if task.attempts:
                 raise HistoryViolation(f"an interrupted call counts as an attempt of task {task.id}")
-        self._until(lambda: _frees(client.lock(name + " lock").try_acquire()), "the lock is taken")
+        self._wait_until(
+            lambda: _release_if_granted(client.lock(name + " lock").try_acquire()), "the lock is taken"
+        )
         pool = client.semaphore(name + " permits")
-        self._until(lambda: _frees(pool.try_acquire(PERMITS)), "a permit is taken")
-        left = list(client.queue(name + " elements"))
-        found = Counter(left) + Counter(self.taken.values())
-        if found != Counter(range(self._offered)):
-            lost = sorted(set(range(self._offered)) - set(found))
-            twice = sorted(element for element, count in found.items() if count > 1)
-            raise HistoryViolation(f"of {self._offered} elements, {lost} are lost and {twice} there twice")
+        self._wait_until(lambda: _release_if_granted(pool.try_acquire(PERMITS)), "a permit is taken")
+        remaining = list(client.queue(name + " elements"))
+        occurrences = Counter(remaining) + Counter(self.taken.values())
+        if occurrences != Counter(range(self._offered)):
+            lost = sorted(set(range(self._offered)) - set(occurrences))
+            duplicated = sorted(element for element, count in occurrences.items() if count > 1)
+            raise HistoryViolation(
+                f"of {self._offered} elements, {lost} are lost and {duplicated} there twice"
+            )
 
-    def _until(self, holds: Any, otherwise: str) -> None:
+    def _wait_until(self, condition: Any, problem: str) -> None:
         end = time.monotonic() + SETTLE_SECONDS
-        while not holds():
+        while not condition():
             if time.monotonic() > end:
-                raise HistoryViolation(f"{SETTLE_SECONDS:g} s after the last call {otherwise}")
+                raise HistoryViolation(f"{SETTLE_SECONDS:g} s after the last call {problem}")
             time.sleep(0.05)
 
 
-def _frees(grant: Any) -> bool:
+def _release_if_granted(grant: Any) -> bool:
     return grant is not None and bool(grant.release())

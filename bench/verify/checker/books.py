@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorate.bench.verify.checker.serial import Access, disorder
+from quorate.bench.verify.checker.serial import Access, find_serial_violation
 
 VERSIONS: Final = 1 << 20
 """An account's value is its balance times this, plus its version."""
@@ -55,16 +55,16 @@ class Books:
     """The name of the prize in each stored claim. A caller claims a prize only if it sees no other claim, so
     a duplicate means write skew."""
 
-    def imbalances(self) -> Iterator[str]:
+    def find_imbalances(self) -> Iterator[str]:
         """Yields a message for each account whose balance differs from the sum of its receipts. If there is
         no such account, all balances add up to 0."""
         for account, value in self.values.items():
-            due = sum(changes.get(account, 0) for changes in self.receipts.values())
-            if value // VERSIONS != due:
-                yield f"a transfer took effect in part: {account} has {value // VERSIONS}, its receipts {due}"
+            expected_balance = sum(changes.get(account, 0) for changes in self.receipts.values())
+            if value // VERSIONS != expected_balance:
+                yield f"a transfer took effect in part: {account} has {value // VERSIONS}, its receipts {expected_balance}"
 
 
-def violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
+def find_violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
     """Yields a message for each result that a correct cluster cannot give. ``books`` is the state read after
     all calls."""
     for call in calls:
@@ -75,40 +75,45 @@ def violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
         total = sum(value // VERSIONS for value in call.values.values())
         if total and len(call.values) == len(books.values):
             yield f"a read of all accounts has the wrong sum: {call}"
-    yield from books.imbalances()
+    yield from books.find_imbalances()
     for prize, claims in Counter(books.claims).items():
         if claims > 1:
             yield f"write skew: {prize} has {claims} claims"
-    done = [call for call in calls if call.ended_ms is not None or call.amount in books.receipts]
-    unsure = [call for call in calls if call.ended_ms is None and not call.amount and not call.is_refused]
-    least, more = (Counter(account for call in some for account in call.changes) for some in (done, unsure))
+    effective_calls = [call for call in calls if call.ended_ms is not None or call.amount in books.receipts]
+    uncertain_calls = [
+        call for call in calls if call.ended_ms is None and not call.amount and not call.is_refused
+    ]
+    certain_changes, possible_changes = (
+        Counter(account for call in call_group for account in call.changes)
+        for call_group in (effective_calls, uncertain_calls)
+    )
     for account, value in books.values.items():
-        if not 0 <= value % VERSIONS - least[account] <= more[account]:
-            wanted = f"{least[account]} to {least[account] + more[account]}"
+        if not 0 <= value % VERSIONS - certain_changes[account] <= possible_changes[account]:
+            wanted = f"{certain_changes[account]} to {certain_changes[account] + possible_changes[account]}"
             yield f"{account} has changed {value % VERSIONS} times, not {wanted}"
-    yield from _misordered(done, books)
+    yield from _find_order_violations(effective_calls, books)
 
 
-def _misordered(done: Sequence[Booking], books: Books) -> Iterator[str]:
+def _find_order_violations(effective_calls: Sequence[Booking], books: Books) -> Iterator[str]:
     balances = {(account, 0): 0 for account in books.values}
-    for call in done:
+    for call in effective_calls:
         for account, value in call.values.items():
             balance, version = divmod(value, VERSIONS)
             before = [(version - 1, balance - call.changes[account])] if account in call.changes else []
-            for at, seen in ((version, balance), *before):
-                if (other := balances.setdefault((account, at), seen)) != seen:
-                    yield f"version {at} of {account} has the balances {other} and {seen}: {call}"
-    placed: dict[int, dict[str, int]] = {}
+            for known_version, known_balance in ((version, balance), *before):
+                if (other := balances.setdefault((account, known_version), known_balance)) != known_balance:
+                    yield f"version {known_version} of {account} has the balances {other} and {known_balance}: {call}"
+    versions_by_amount: dict[int, dict[str, int]] = {}
     for (account, version), balance in balances.items():
         if change := balance - balances.get((account, version - 1), balance):
-            placed.setdefault(abs(change), {})[account] = version
+            versions_by_amount.setdefault(abs(change), {})[account] = version
             if books.receipts.get(abs(change), {}).get(account) != change:
                 yield f"version {version} of {account} adds {change}, which no receipt explains"
     accesses = []
-    for call in done:
-        reads, writes = dict(call.checked), call.granted | placed.get(call.amount, {})
+    for call in effective_calls:
+        reads, writes = dict(call.checked), call.granted | versions_by_amount.get(call.amount, {})
         for account, value in call.values.items():
             (writes if account in call.changes else reads)[account] = value % VERSIONS
         accesses.append(Access(call.label, call.begun_ms, call.ended_ms, reads, writes))
-    if found := disorder(accesses):
-        yield found
+    if violation := find_serial_violation(accesses):
+        yield violation

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
-READS: Final = ("linearizable", "sequential", "causal", "stale")
+READ_LEVELS: Final = ("linearizable", "sequential", "causal", "stale")
 """The consistency levels of queries. The first is the default."""
 
 
@@ -42,7 +42,7 @@ class Call:
         name: str,
         op: str,
         args: list[Any],
-        read: str = READS[0],
+        read: str = READ_LEVELS[0],
         extra: Mapping[str, Any] | None = None,
         line: int = 0,
     ) -> None:

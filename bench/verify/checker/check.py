@@ -10,20 +10,20 @@ from typing import Final
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kinds import OPERATIONS
 from quorate.bench.verify.checker.moves import BadResult
-from quorate.bench.verify.checker.objects import Finding, Part, parts, problem, trail
+from quorate.bench.verify.checker.objects import Finding, Part, build_problem, format_states, split_history
 from quorate.bench.verify.checker.promises import check_promises
 from quorate.bench.verify.checker.reads import check_reads
 from quorate.bench.verify.checker.record import History, HistoryFormatError
-from quorate.bench.verify.checker.search import Found, search
-from quorate.bench.verify.checker.shrink import first_wrong
+from quorate.bench.verify.checker.search import SearchResult, search
+from quorate.bench.verify.checker.shrink import find_first_wrong
 from quorate.bench.verify.checker.watches import check_watches
 
 VALID: Final = "valid"
 VIOLATION: Final = "violation"
 UNDECIDED: Final = "undecided"
 
-SECONDS: Final = 60.0
-MEMORY_MB: Final = 1024.0
+DEFAULT_SECONDS: Final = 60.0
+DEFAULT_MEMORY_MB: Final = 1024.0
 WINDOW_CALLS: Final = 16
 """How many calls are shown around a violation."""
 
@@ -68,21 +68,21 @@ class Verdict:
     def outcome(self) -> str:
         """The overall outcome: ``violation`` if any part has one, else ``undecided`` if any part is
         undecided, else ``valid``."""
-        found = {judgement.outcome for judgement in self.judgements}
-        return next((one for one in (VIOLATION, UNDECIDED) if one in found), VALID)
+        outcomes = {judgement.outcome for judgement in self.judgements}
+        return next((one for one in (VIOLATION, UNDECIDED) if one in outcomes), VALID)
 
     def worst(self) -> Judgement | None:
         """Returns the judgement to show: the earliest violation in the history, else an undecided part.
         Returns None if the history is valid."""
-        found = [one for one in self.judgements if one.outcome == self.outcome and one.outcome != VALID]
-        return min(found, key=lambda one: one.blocked.line if one.blocked else 0, default=None)
+        candidates = [one for one in self.judgements if one.outcome == self.outcome and one.outcome != VALID]
+        return min(candidates, key=lambda one: one.blocked.line if one.blocked else 0, default=None)
 
 
 def check(
     history: History,
     *,
-    seconds: float = SECONDS,
-    memory_mb: float = MEMORY_MB,
+    seconds: float = DEFAULT_SECONDS,
+    memory_mb: float = DEFAULT_MEMORY_MB,
     progress: Callable[[int, int], object] = lambda done, of: None,
 ) -> Verdict:
     """Judges a history. ``seconds`` limits all searches together, ``memory_mb`` each of them. ``progress`` is
@@ -98,90 +98,102 @@ def check(
 def _check(
     history: History, seconds: float, memory_mb: float, progress: Callable[[int, int], object]
 ) -> Verdict:
-    until = monotonic() + seconds
+    deadline = monotonic() + seconds
     # Small parts first: they use little of the shared time budget.
-    found = sorted(parts(history.calls), key=lambda part: len(part.calls))
-    total = sum(len(part.calls) for part in found)
+    sorted_parts = sorted(split_history(history.calls), key=lambda part: len(part.calls))
+    total = sum(len(part.calls) for part in sorted_parts)
     judgements = []
-    done = 0
-    for part in found:
-        judgements.append(_judge(part, until, memory_mb))
-        done += len(part.calls)
-        progress(done, total)
+    judged_calls = 0
+    for part in sorted_parts:
+        judgements.append(_judge_part(part, deadline, memory_mb))
+        judged_calls += len(part.calls)
+        progress(judged_calls, total)
     reads, unjudged = check_reads(history.calls)
-    judgements += [_judgement("reads", one) for one in reads]
-    judgements += [_judgement("watch", one) for one in check_watches(history.calls)]
-    judgements += [_judgement("promise", one) for one in check_promises(history.calls)]
+    judgements += [_finding_to_judgement("reads", one) for one in reads]
+    judgements += [_finding_to_judgement("watch", one) for one in check_watches(history.calls)]
+    judgements += [_finding_to_judgement("promise", one) for one in check_promises(history.calls)]
     return Verdict(judgements, len(history.calls), unjudged)
 
 
-def _judgement(check: str, found: Finding) -> Judgement:
-    outcome = VIOLATION if found.reason else VALID
-    window = sorted(set(found.related), key=lambda call: call.line)
+def _finding_to_judgement(check: str, finding: Finding) -> Judgement:
+    outcome = VIOLATION if finding.reason else VALID
+    window = sorted(set(finding.related), key=lambda call: call.line)
     return Judgement(
-        check, found.title, outcome, found.judged, found.reason, blocked=found.call, window=window
+        check, finding.title, outcome, finding.judged, finding.reason, blocked=finding.call, window=window
     )
 
 
-def _judge(part: Part, until: float, memory_mb: float) -> Judgement:
-    begun = monotonic()
+def _judge_part(part: Part, deadline: float, memory_mb: float) -> Judgement:
+    began = monotonic()
 
-    def judge(some: Part) -> Found:
-        return search(problem(some), until - monotonic(), memory_mb)
+    def run_search(subpart: Part) -> SearchResult:
+        return search(build_problem(subpart), deadline - monotonic(), memory_mb)
 
-    found = judge(part)
-    wrong = first_wrong(part, judge) if found.blocked is not None and found.undecided is None else None
-    if wrong is not None:
-        found = wrong[1]
-    known = {call.line: call for call in part.calls}
-    order = [known[move.call.line] for move in found.order]
-    judged = Judgement(
+    result = run_search(part)
+    first_violation = (
+        find_first_wrong(part, run_search)
+        if result.blocked is not None and result.undecided is None
+        else None
+    )
+    if first_violation is not None:
+        result = first_violation[1]
+    call_by_line = {call.line: call for call in part.calls}
+    order = [call_by_line[move.call.line] for move in result.order]
+    judgement = Judgement(
         "linearizable",
         part.title,
         VALID,
         len(part.calls),
         order=order,
-        seconds=monotonic() - begun,
-        configurations=found.configurations,
+        seconds=monotonic() - began,
+        configurations=result.configurations,
     )
-    if found.undecided is not None:
-        bounds = f"{len(order)} of {len(part.calls)} calls in order, {found.configurations} configurations"
-        return replace(judged, outcome=UNDECIDED, reason=f"{found.undecided}: {bounds}")
-    blocked = wrong[0] if wrong is not None else found.blocked.call if found.blocked is not None else None
+    if result.undecided is not None:
+        bounds = f"{len(order)} of {len(part.calls)} calls in order, {result.configurations} configurations"
+        return replace(judgement, outcome=UNDECIDED, reason=f"{result.undecided}: {bounds}")
+    blocked = (
+        first_violation[0]
+        if first_violation is not None
+        else result.blocked.call
+        if result.blocked is not None
+        else None
+    )
     if blocked is None:
-        return judged
-    reason = f"{blocked!r} fits nowhere: {_behind(order)}, the {part.kind} is {part.model.show(found.state)}"
+        return judgement
+    reason = f"{blocked!r} fits nowhere: {_describe_position(order)}, the {part.kind} is {part.model.show(result.state)}"
     return replace(
-        judged,
+        judgement,
         outcome=VIOLATION,
         reason=reason,
         blocked=blocked,
-        window=_window(part, order, blocked),
-        states=trail(part, [move.call for move in found.order]),
+        window=_select_window(part, order, blocked),
+        states=format_states(part, [move.call for move in result.order]),
     )
 
 
-def _behind(order: list[Call]) -> str:
+def _describe_position(order: list[Call]) -> str:
     if not order:
         return "before any call"
     return f"after the {len(order)} calls that have an order" if len(order) > 1 else "after one call"
 
 
-def _window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
+def _select_window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
     """Selects the calls to show around a violation: the last changes in ``order``, the calls that overlap
     ``blocked``, and the calls that wrote or returned the same value as its result."""
     end = blocked.end_line or part.calls[-1].line
     changes = [call for call in order if not OPERATIONS[call.kind][call.op].is_query]
-    wanted: dict[int, Call] = {blocked.line: blocked}
+    selected: dict[int, Call] = {blocked.line: blocked}
 
-    def want(calls: list[Call]) -> None:
+    def select_calls(calls: list[Call]) -> None:
         for call in calls:
-            if len(wanted) < WINDOW_CALLS:
-                wanted.setdefault(call.line, call)
+            if len(selected) < WINDOW_CALLS:
+                selected.setdefault(call.line, call)
 
-    want(changes[-2:])
-    want([call for call in part.calls if call.args and blocked.result in call.args and call.line < end][-3:])
-    want(
+    select_calls(changes[-2:])
+    select_calls(
+        [call for call in part.calls if call.args and blocked.result in call.args and call.line < end][-3:]
+    )
+    select_calls(
         [
             call
             for call in part.calls
@@ -191,11 +203,11 @@ def _window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
             and call.line < end
         ][-3:]
     )
-    want(order[-6:])
+    select_calls(order[-6:])
     overlapping = [
         call
         for call in part.calls
         if call.line < end and (call.is_unknown or (call.end_line or end) > blocked.line)
     ]
-    want(overlapping[-12:])
-    return [wanted[line] for line in sorted(wanted)]
+    select_calls(overlapping[-12:])
+    return [selected[line] for line in sorted(selected)]

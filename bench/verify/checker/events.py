@@ -6,18 +6,18 @@ from typing import Final, NamedTuple
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kinds import OPERATIONS
-from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, number
+from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, require_int
 
-CONTENTS: Final = ("put", "removed")
+CONTENT_EVENTS: Final = ("put", "removed")
 """Kinds of events that a call on one key causes."""
-LOSSES: Final = ("removed", "expired")
+REMOVAL_EVENTS: Final = ("removed", "expired")
 """Kinds of events by which a key disappears."""
 PROGRESS: Final = "progress"
 """The event that only says up to which revision the watch is complete."""
 LISTED: Final = "listed"
 """The kind of event for an entry that already existed when the watch began."""
-EVENTS: Final = (*CONTENTS, "expired", "cleared", "deleted", LISTED, PROGRESS)
-ANY: Final = "?"
+EVENTS: Final = (*CONTENT_EVENTS, "expired", "cleared", "deleted", LISTED, PROGRESS)
+UNKNOWN_VALUE: Final = "?"
 """A placeholder for the value of a change that wrote an unknown value. It matches any value."""
 
 
@@ -50,9 +50,9 @@ class Change(NamedTuple):
     value: str
     """The value that the call writes, or ``ABSENT`` if it removes the key."""
 
-    def may_be(self, value: str) -> bool:
+    def can_write(self, value: str) -> bool:
         """Whether this change may have written ``value``."""
-        return self.value in (value, ANY)
+        return self.value in (value, UNKNOWN_VALUE)
 
 
 def event_of(call: Call) -> Event:
@@ -62,8 +62,8 @@ def event_of(call: Call) -> Event:
         raise BadResult(call, "its result is to be an event: an object with kind, key, value and revision")
     if returned["kind"] not in EVENTS:
         raise BadResult(call, f"unknown kind of event {returned['kind']!r}: one of {', '.join(EVENTS)}")
-    revision = number(call, returned.get("revision"), "the revision")
-    partition = number(call, returned.get("partition", 0), "the partition")
+    revision = require_int(call, returned.get("revision"), "the revision")
+    partition = require_int(call, returned.get("partition", 0), "the partition")
     value = freeze(returned.get("value")) if returned["kind"] == "put" else ABSENT
     return Event(
         call,
@@ -89,6 +89,6 @@ def change_of(call: Call) -> Change | None:
     if call.kind == "set":
         return Change(call, key, freeze(None))
     if call.op == "increment":
-        return Change(call, key, ANY if call.is_unknown else freeze(call.result))
+        return Change(call, key, UNKNOWN_VALUE if call.is_unknown else freeze(call.result))
     values = call.args if call.kind == "register" else call.args[1:]
     return Change(call, key, freeze(values[1 if call.op == "compare_and_set" else 0]))

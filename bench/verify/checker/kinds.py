@@ -8,15 +8,15 @@ from pkgutil import iter_modules
 from typing import Final
 
 from quorate.bench.verify.checker import models
-from quorate.bench.verify.checker.calls import READS
+from quorate.bench.verify.checker.calls import READ_LEVELS
 from quorate.bench.verify.checker.kind import Kind, Shape
 
-BY_TYPE: Final[dict[str, Kind]] = {
-    found.name: import_module(f"{models.__name__}.{found.name}").KIND
-    for found in iter_modules(models.__path__)
+KIND_BY_TYPE: Final[dict[str, Kind]] = {
+    module_info.name: import_module(f"{models.__name__}.{module_info.name}").KIND
+    for module_info in iter_modules(models.__path__)
 }
 """Each kind, by the name of its type in ``quorate.primitives.registry``."""
-KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in BY_TYPE.values()}
+KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in KIND_BY_TYPE.values()}
 """Each kind, by the name that histories use for it."""
 OPERATIONS: Final[dict[str, Mapping[str, Shape]]] = {
     **{name: kind.operations for name, kind in KINDS.items()},
@@ -25,7 +25,7 @@ OPERATIONS: Final[dict[str, Mapping[str, Shape]]] = {
 """The signature of each operation, by the name of the kind and then of the operation."""
 
 
-def call_error(kind: str, op: str, args: list[object], read: str | None) -> str | None:
+def find_call_error(kind: str, op: str, args: list[object], read: str | None) -> str | None:
     """Returns the reason why a call is malformed, or None if it is valid."""
     shapes = OPERATIONS.get(kind)
     if shapes is None:
@@ -36,8 +36,8 @@ def call_error(kind: str, op: str, args: list[object], read: str | None) -> str 
     if not shape.least <= len(args) <= shape.most:
         wanted = str(shape.least) if shape.least == shape.most else f"{shape.least} to {shape.most}"
         return f"{kind} {op} takes {wanted} argument{'' if wanted == '1' else 's'}, not {len(args)}"
-    if read is not None and read not in READS:
-        return f"unknown read level {read!r}: one of {', '.join(READS)}"
+    if read is not None and read not in READ_LEVELS:
+        return f"unknown read level {read!r}: one of {', '.join(READ_LEVELS)}"
     if read is not None and not shape.is_query:
         return f"{kind} {op} is no query and has no read level"
     return None

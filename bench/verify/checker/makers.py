@@ -12,7 +12,7 @@ from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
 from quorate.bench.verify.checker.calls import Call
-from quorate.bench.verify.checker.events import ANY, Change, Event
+from quorate.bench.verify.checker.events import UNKNOWN_VALUE, Change, Event
 
 NEVER: Final = 1 << 62
 """The end line assumed for calls of unknown outcome. It comes after every real line of the history."""
@@ -37,69 +37,72 @@ class _Bound(NamedTuple):
     event's delivery."""
 
 
-def conflict(
+def find_conflict(
     events: Sequence[Event],
-    known: Mapping[int, int],
+    first_delivery: Mapping[int, int],
     placed: Mapping[tuple[int, str], Change],
     unplaced: Mapping[str, Sequence[Change]],
 ) -> Conflict | None:
     """Returns a conflict among the events of one partition, or None if there is none.
 
-    ``events`` has each event once, in the order of revisions. ``known`` maps the line of an event's call to
-    the line of the event's first delivery. ``placed``: changes with known revisions. ``unplaced``: the other
-    changes, by key.
+    ``events`` has each event once, in the order of revisions. ``first_delivery`` maps the line of an event's
+    call to the line of the event's first delivery. ``placed``: changes with known revisions. ``unplaced``:
+    the other changes, by key.
     """
-    classes: dict[tuple[str, str], list[Event]] = {}
+    equal_events: dict[tuple[str, str], list[Event]] = {}
     for event in events:
         if event.place not in placed:
-            classes.setdefault((event.key, event.value), []).append(event)
+            equal_events.setdefault((event.key, event.value), []).append(event)
     begins: dict[int, _Bound] = {}
     ends: dict[int, _Bound] = {}
-    for (key, value), alike in classes.items():
-        calls = [one.call for one in unplaced.get(key, ()) if one.may_be(value)]
-        if len(alike) > len(calls):
-            return _too_many(alike, calls)
-        _bound(alike, calls, begins, ends)
+    for (key, value), same_events in equal_events.items():
+        calls = [one.call for one in unplaced.get(key, ()) if one.can_write(value)]
+        if len(same_events) > len(calls):
+            return _too_many_conflict(same_events, calls)
+        _bound_equal_events(same_events, calls, begins, ends)
     for event in events:
-        made = placed.get(event.place)
-        if made is not None:
-            begins[event.call.line] = _Bound(made.call.line, event, made.call)
-            ends[event.call.line] = _Bound(_end(made.call), event, made.call)
-    lows, highs = _narrowed(events, known, begins, ends)
+        change = placed.get(event.place)
+        if change is not None:
+            begins[event.call.line] = _Bound(change.call.line, event, change.call)
+            ends[event.call.line] = _Bound(_end_line(change.call), event, change.call)
+    lows, highs = _narrow_bounds(events, first_delivery, begins, ends)
     for event in events:
         low, high = lows[event.call.line], highs[event.call.line]
         if low.line >= high.line:
-            return _out_of_order(low, high)
-    for (key, value), alike in classes.items():
-        of_key = unplaced.get(key, ())
-        if not any(one.value == ANY for one in of_key):
-            left = _left_over(alike, [one.call for one in of_key if one.may_be(value)], lows, highs)
-            if left is not None:
+            return _order_conflict(low, high)
+    for (key, value), same_events in equal_events.items():
+        key_changes = unplaced.get(key, ())
+        if not any(one.value == UNKNOWN_VALUE for one in key_changes):
+            unmatched = _find_unmatched_event(
+                same_events, [one.call for one in key_changes if one.can_write(value)], lows, highs
+            )
+            if unmatched is not None:
                 return Conflict(
-                    f"got {left}, but all calls that can have written it caused other events", [left.call]
+                    f"got {unmatched}, but all calls that can have written it caused other events",
+                    [unmatched.call],
                 )
     return None
 
 
-def _end(call: Call) -> int:
+def _end_line(call: Call) -> int:
     return NEVER if call.is_unknown or call.end_line is None else call.end_line
 
 
-def _bound(
-    alike: Sequence[Event], calls: Sequence[Call], begins: dict[int, _Bound], ends: dict[int, _Bound]
+def _bound_equal_events(
+    same_events: Sequence[Event], calls: Sequence[Call], begins: dict[int, _Bound], ends: dict[int, _Bound]
 ) -> None:
     """Adds time bounds for events with the same key and value to ``begins`` and ``ends``. The n-th event
     cannot have happened before the n-th earliest of ``calls`` began. Likewise, the n-th last event cannot
     have happened after the n-th latest call ended."""
-    for event, call in zip(alike, sorted(calls, key=lambda call: call.line), strict=False):
+    for event, call in zip(same_events, sorted(calls, key=lambda call: call.line), strict=False):
         begins[event.call.line] = _Bound(call.line, event, call if len(calls) == 1 else None)
-    for event, call in zip(reversed(alike), sorted(calls, key=_end, reverse=True), strict=False):
-        ends[event.call.line] = _Bound(_end(call), event, call if len(calls) == 1 else None)
+    for event, call in zip(reversed(same_events), sorted(calls, key=_end_line, reverse=True), strict=False):
+        ends[event.call.line] = _Bound(_end_line(call), event, call if len(calls) == 1 else None)
 
 
-def _narrowed(
+def _narrow_bounds(
     events: Sequence[Event],
-    known: Mapping[int, int],
+    first_delivery: Mapping[int, int],
     begins: Mapping[int, _Bound],
     ends: Mapping[int, _Bound],
 ) -> tuple[dict[int, _Bound], dict[int, _Bound]]:
@@ -109,45 +112,50 @@ def _narrowed(
     highs: dict[int, _Bound] = {}
     low: _Bound | None = None
     for event in events:
-        here = begins[event.call.line]
-        low = here if low is None or here.line > low.line else low
+        bound = begins[event.call.line]
+        low = bound if low is None or bound.line > low.line else low
         lows[event.call.line] = low
     high: _Bound | None = None
     for event in reversed(events):
-        returned = _Bound(known[event.call.line], event, None)
-        for here in (ends[event.call.line], returned):
-            high = here if high is None or here.line < high.line else high
+        delivery_bound = _Bound(first_delivery[event.call.line], event, None)
+        for bound in (ends[event.call.line], delivery_bound):
+            high = bound if high is None or bound.line < high.line else high
         assert high is not None
         highs[event.call.line] = high
     return lows, highs
 
 
-def _left_over(
-    alike: Iterable[Event], calls: Sequence[Call], lows: Mapping[int, _Bound], highs: Mapping[int, _Bound]
+def _find_unmatched_event(
+    same_events: Iterable[Event],
+    calls: Sequence[Call],
+    lows: Mapping[int, _Bound],
+    highs: Mapping[int, _Bound],
 ) -> Event | None:
     """Matches events to calls, and returns the first event for which no call is left, or None. It uses
     Glover's greedy rule: of the calls that can have caused the next event, take the one that ends first."""
     waiting = sorted(calls, key=lambda call: call.line, reverse=True)
-    open_: list[tuple[int, int]] = []
-    for event in alike:
+    candidates: list[tuple[int, int]] = []
+    for event in same_events:
         while waiting and waiting[-1].line < highs[event.call.line].line:
             call = waiting.pop()
-            heappush(open_, (_end(call), call.line))
-        while open_ and open_[0][0] <= lows[event.call.line].line:
-            heappop(open_)
-        if not open_:
+            heappush(candidates, (_end_line(call), call.line))
+        while candidates and candidates[0][0] <= lows[event.call.line].line:
+            heappop(candidates)
+        if not candidates:
             return event
-        heappop(open_)
+        heappop(candidates)
     return None
 
 
-def _too_many(alike: Sequence[Event], calls: Sequence[Call]) -> Conflict:
+def _too_many_conflict(same_events: Sequence[Event], calls: Sequence[Call]) -> Conflict:
     times = "once" if len(calls) == 1 else f"{len(calls)} times"
-    text = f"got {alike[-1]}, one of {len(alike)} equal events, but it was written at most {times}"
-    return Conflict(text, [alike[-1].call, *(one.call for one in alike[:-1]), *calls])
+    text = (
+        f"got {same_events[-1]}, one of {len(same_events)} equal events, but it was written at most {times}"
+    )
+    return Conflict(text, [same_events[-1].call, *(one.call for one in same_events[:-1]), *calls])
 
 
-def _out_of_order(low: _Bound, high: _Bound) -> Conflict:
+def _order_conflict(low: _Bound, high: _Bound) -> Conflict:
     calls = [one.call for one in (low, high) if one.call is not None]
     events = [low.event.call] if low.event is high.event else [low.event.call, high.event.call]
     if low.event is high.event:

@@ -46,7 +46,7 @@ class Model(Protocol):
 
     initial: State
 
-    def hurries(self, state: State) -> bool:
+    def prefers_unknown(self, state: State) -> bool:
         """Returns whether the search should try calls of unknown outcome first, because probably only they
         make progress from this state."""
         return False
@@ -118,14 +118,14 @@ def freeze(value: Any) -> str:
 NULL: Final = freeze(None)
 
 
-def truth(call: Call) -> bool:
+def bool_result(call: Call) -> bool:
     """Returns the result of a call, which must be true or false. Raises BadResult."""
     if not isinstance(call.result, bool):
         raise BadResult(call, "its result must be true or false")
     return call.result
 
 
-def number(call: Call, value: Any, what: str = "its result") -> int:
+def require_int(call: Call, value: Any, what: str = "its result") -> int:
     """Returns ``value``, which must be an integer. Raises BadResult."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise BadResult(call, f"{what} must be an integer")
@@ -137,7 +137,7 @@ def revision(call: Call, *, result: bool = False) -> int | None:
     call's result is its revision."""
     if call.position is not None or call.is_unknown or not result or call.result is None:
         return call.position
-    return number(call, call.result)
+    return require_int(call, call.result)
 
 
 def frozen_list(call: Call, values: Any, what: str = "its result") -> tuple[str, ...]:
@@ -147,18 +147,18 @@ def frozen_list(call: Call, values: Any, what: str = "its result") -> tuple[str,
     return tuple(map(freeze, values))
 
 
-def looks(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
+def query_effect(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
     """Returns the effect of a query: it changes nothing, and is possible only in states for which ``is_true``
     holds."""
     return Effect(
         lambda state: (state,) if is_true(state) else (),
         None,
-        wanting(*wants) if wants else None,
+        make_wants(*wants) if wants else None,
         changes=False,
     )
 
 
-def revised(change: Callable[[Any], Any], position: int | None) -> Step:
+def change_step(change: Callable[[Any], Any], position: int | None) -> Step:
     """Returns a step that applies ``change`` to the content of a state (content, revision). The step is
     impossible if ``change`` returns None, or if ``position`` is not above the state's revision."""
 
@@ -171,47 +171,49 @@ def revised(change: Callable[[Any], Any], position: int | None) -> Step:
     return step
 
 
-def lists(call: Call, items: Callable[[Any], Iterable[str]]) -> Effect:
+def listing_effect(call: Call, items: Callable[[Any], Iterable[str]]) -> Effect:
     """The effect of a query that returns the frozen ``items`` of a state's content, in any order."""
     returned = sorted(frozen_list(call, call.result))
-    return looks(lambda state: sorted(items(state[0])) == returned)
+    return query_effect(lambda state: sorted(items(state[0])) == returned)
 
 
-def thins(call: Call, keeps: Callable[[Any], bool]) -> Effect:
+def filter_effect(call: Call, keeps: Callable[[Any], bool]) -> Effect:
     """The effect of a change that removes items from a state's content, and returns how many."""
-    removed = None if call.is_unknown else number(call, call.result)
+    removed = None if call.is_unknown else require_int(call, call.result)
 
-    def change(held: Any) -> Any:
-        left = type(held)(filter(keeps, held))
-        return left if removed in (None, len(held) - len(left)) else None
+    def change(content: Any) -> Any:
+        remaining = type(content)(filter(keeps, content))
+        return remaining if removed in (None, len(content) - len(remaining)) else None
 
-    return Effect(revised(change, revision(call)), lazy=False)
+    return Effect(change_step(change, revision(call)), lazy=False)
 
 
-def wanting(*values: Hashable) -> frozenset[Hashable]:
+def make_wants(*values: Hashable) -> frozenset[Hashable]:
     """Builds a value for :attr:`Effect.wants`."""
     return frozenset(values)
 
 
-def require(
-    moves: Iterable[Move], given: Callable[[Call], list[str]], seen: Callable[[Call], list[str]]
+def require_observed_writes(
+    moves: Iterable[Move],
+    written_values: Callable[[Call], list[str]],
+    observed_values: Callable[[Call], list[str]],
 ) -> None:
     """Sets an end for each call of unknown outcome that certainly took effect, because another call returned
     a value that only this call can have written. The two functions give the values that a call writes and the
     values that it returned."""
-    givers: dict[str, list[Move]] = {}
+    writers: dict[str, list[Move]] = {}
     ends: dict[str, int] = {}
     for move in moves:
-        for value in given(move.call):
-            givers.setdefault(value, []).append(move)
+        for value in written_values(move.call):
+            writers.setdefault(value, []).append(move)
         end = move.end
         if end is not None:
-            ends.update((value, min(ends.get(value, end), end)) for value in seen(move.call))
+            ends.update((value, min(ends.get(value, end), end)) for value in observed_values(move.call))
     for value, end in ends.items():
-        found = givers.get(value, ())
-        if len(found) == 1 and found[0].call.is_unknown:
-            known = found[0].end
-            found[0].end = end if known is None else min(known, end)
+        value_writers = writers.get(value, ())
+        if len(value_writers) == 1 and value_writers[0].call.is_unknown:
+            current_end = value_writers[0].end
+            value_writers[0].end = end if current_end is None else min(current_end, end)
 
 
 def tighten(moves: Sequence[Move]) -> None:
@@ -229,7 +231,7 @@ def tighten(moves: Sequence[Move]) -> None:
         move.rank = None
 
 
-def split(model: Model, moves: Sequence[Move]) -> Problem:
+def make_problem(model: Model, moves: Sequence[Move]) -> Problem:
     """Builds a search problem, separating the moves that must be placed from those that may be omitted."""
     musts = [move for move in moves if move.end is not None]
-    return Problem(model.initial, musts, [move for move in moves if move.end is None], model.hurries)
+    return Problem(model.initial, musts, [move for move in moves if move.end is None], model.prefers_unknown)

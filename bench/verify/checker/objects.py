@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind
 from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
-from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, split, tighten
+from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, make_problem, tighten
 
 STATES_MAX: Final = 16
 """The maximum number of states to track when an order allows several."""
@@ -45,17 +45,17 @@ class Finding(NamedTuple):
     """The calls to display with the violation, in any order."""
 
 
-def parts(calls: Sequence[Call]) -> Iterator[Part]:
+def split_history(calls: Sequence[Call]) -> Iterator[Part]:
     """Yields the parts of a history that must each be linearizable. They omit failed calls, queries of
     unknown outcome, and non-linearizable reads."""
     objects: dict[tuple[str, str], list[Call]] = {}
     for call in calls:
         if call.kind != "watch":
             objects.setdefault((call.kind, call.name), []).append(call)
-    for (kind, name), of_object in objects.items():
-        found = [call for call in of_object if is_placed(call)]
-        if found:
-            yield from _parts(KINDS[kind], name, of_object, found)
+    for (kind, name), object_calls in objects.items():
+        placed_calls = [call for call in object_calls if is_placed(call)]
+        if placed_calls:
+            yield from _split_object(KINDS[kind], name, object_calls, placed_calls)
 
 
 def is_placed(call: Call) -> bool:
@@ -65,7 +65,7 @@ def is_placed(call: Call) -> bool:
     return not (call.is_unknown and OPERATIONS[call.kind][call.op].is_query)
 
 
-def _parts(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iterator[Part]:
+def _split_object(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iterator[Part]:
     if kind.plain_model is not None and any(call.op in kind.plain for call in placed):
         yield Part(kind.name, name, None, placed, kind.plain_model)
         return
@@ -80,26 +80,26 @@ def _parts(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iter
     yield from (Part(kind.name, name, key, of_key, model) for key, of_key in by_key.items())
 
 
-def problem(part: Part) -> Problem:
+def build_problem(part: Part) -> Problem:
     """The search problem of a part. Raises BadResult."""
     moves = part.model.arrange([Move(call, part.model.effect(call)) for call in part.calls])
     last = {move.call: move for move in moves}.values()  # A call that waits has a move for each stage.
-    returned = [(at, move) for move in last if (at := place(move.call)) is not None]
-    in_order = [move for _, move in sorted(returned, key=lambda one: (one[0], one[1].start))]
+    positioned = [(position, move) for move in last if (position := call_position(move.call)) is not None]
+    in_order = [move for _, move in sorted(positioned, key=lambda one: (one[0], one[1].start))]
     tighten(in_order or part.model.shown_order(moves))
-    return split(part.model, moves)
+    return make_problem(part.model, moves)
 
 
-def place(call: Call) -> int | None:
+def call_position(call: Call) -> int | None:
     return KINDS[call.kind].place(call)
 
 
-def trail(part: Part, order: Sequence[Call]) -> list[str]:
+def format_states(part: Part, order: Sequence[Call]) -> list[str]:
     """Formats the state after each call of an order. If several states are possible, uses the first."""
     states: list[State] = [part.model.initial]
-    shown = []
+    texts = []
     for call in order:
         step = part.model.effect(call).step
         states = list(dict.fromkeys(after for state in states for after in step(state)))[:STATES_MAX]
-        shown.append(part.model.show(states[0]) if states else "?")
-    return shown
+        texts.append(part.model.show(states[0]) if states else "?")
+    return texts

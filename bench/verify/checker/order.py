@@ -13,14 +13,14 @@ from quorate.bench.verify.checker.moves import (
     Effect,
     Model,
     State,
+    bool_result,
+    change_step,
+    filter_effect,
     freeze,
     frozen_list,
-    looks,
-    number,
-    revised,
+    query_effect,
+    require_int,
     revision,
-    thins,
-    truth,
 )
 from quorate.primitives.wire.codec import encode_key
 
@@ -58,92 +58,99 @@ class OrderModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "size":
-                size = number(call, call.result)
-                return looks(lambda state: len(state[0]) == size)
+                size = require_int(call, call.result)
+                return query_effect(lambda state: len(state[0]) == size)
             case "listed":
                 listed = frozen_list(call, call.result)
-                return looks(lambda state: tuple(map(self._shown, state[0])) == listed)
+                return query_effect(lambda state: tuple(map(self._format_entry, state[0])) == listed)
             case "append":
                 return self._append(call)
             case "retain_all":
                 kept = frozen_list(call, call.args[0], "the elements")
-                return thins(call, lambda entry: entry[1] in kept)
+                return filter_effect(call, lambda entry: entry[1] in kept)
             case "clear":
-                return Effect(revised(lambda entries: (), revision(call)), lazy=False)
+                return Effect(change_step(lambda entries: (), revision(call)), lazy=False)
             case "pop_first" | "pop_last":
                 return self._pop(call)
             case "first" | "last" | "floor" | "ceiling" | "lower" | "higher":
                 return self._find(call)
-        key = _place(call)
+        key = _encode_call_key(call)
         if call.op == "contains":
-            there = truth(call)
-            return looks(lambda state: (_value(state[0], key) is not None) is there)
+            is_present = bool_result(call)
+            return query_effect(lambda state: (_value(state[0], key) is not None) is is_present)
         if call.op == "get":
             value = freeze(call.result)
-            return looks(lambda state: (_value(state[0], key) or NULL) == value)
+            return query_effect(lambda state: (_value(state[0], key) or NULL) == value)
         if call.op == "put":
             put = (key, freeze(call.args[0]), freeze(call.args[1]))
-            return Effect(revised(lambda entries: _with(entries, put), revision(call, result=True)))
+            return Effect(change_step(lambda entries: _with_entry(entries, put), revision(call, result=True)))
         adds = call.op == "add"
-        if not call.is_unknown and not truth(call):
-            return looks(lambda state: (_value(state[0], key) is not None) is adds)
+        if not call.is_unknown and not bool_result(call):
+            return query_effect(lambda state: (_value(state[0], key) is not None) is adds)
         if adds:
             new = (key, freeze(call.args[0]), freeze(True))
-            add = revised(lambda held: None if _value(held, key) else _with(held, new), revision(call))
+            add = change_step(
+                lambda held: None if _value(held, key) else _with_entry(held, new), revision(call)
+            )
             return Effect(add)
-        remove = revised(lambda held: _without(held, key) if _value(held, key) else None, revision(call))
+        remove = change_step(
+            lambda held: _without_key(held, key) if _value(held, key) else None, revision(call)
+        )
         return Effect(remove)
 
     def _append(self, call: Call) -> Effect:
         """Returns the effect of an ``append``. The returned key must be new, and higher than every key with
         this prefix that was returned before the call began."""
         if call.is_unknown:  # No caller learned the key, so no other call refers to it.
-            return looks(lambda state: True)
+            return query_effect(lambda state: True)
         prefix, key = call.args[0], call.result
         if not isinstance(prefix, str) or not isinstance(key, str):
             raise BadResult(call, "its prefix and its result must be texts")
         others = (one for one in self._appends if one.args[0] == prefix and one.line < call.line)
         if not key.startswith(prefix) or any(
-            one.result == key or ((one.end_line or 0) < call.line and str(one.result) > key) for one in others
+            other.result == key or ((other.end_line or 0) < call.line and str(other.result) > key)
+            for other in others
         ):
-            return looks(lambda state: False)
+            return query_effect(lambda state: False)
         new = (encode_key(key), freeze(key), freeze(call.args[1] if self._has_values else True))
-        return Effect(revised(lambda entries: _with(entries, new), None))
+        return Effect(change_step(lambda entries: _with_entry(entries, new), None))
 
     def _pop(self, call: Call) -> Effect:
         end = 0 if call.op == "pop_first" else -1
         if call.is_unknown:
-            step = revised(lambda entries: _without(entries, entries[end][0]) if entries else None, None)
+            step = change_step(
+                lambda entries: _without_key(entries, entries[end][0]) if entries else None, None
+            )
             return Effect(step, lazy=False)
         returned = freeze(call.result)
         if returned == NULL:
-            return looks(lambda state: not state[0])
+            return query_effect(lambda state: not state[0])
 
-        def popped(entries: Entries) -> Entries | None:
-            is_it = bool(entries) and self._shown(entries[end]) == returned
-            return _without(entries, entries[end][0]) if is_it else None
+        def pop_entry(entries: Entries) -> Entries | None:
+            is_match = bool(entries) and self._format_entry(entries[end]) == returned
+            return _without_key(entries, entries[end][0]) if is_match else None
 
-        return Effect(revised(popped, revision(call)))
+        return Effect(change_step(pop_entry, revision(call)))
 
     def _find(self, call: Call) -> Effect:
         returned = freeze(call.result)
-        key = _place(call) if call.args else b""
+        key = _encode_call_key(call) if call.args else b""
 
-        def agrees(state: State) -> bool:
+        def matches_result(state: State) -> bool:
             entries: Entries = state[0]
-            at = {
+            index = {
                 "first": 0,
                 "last": len(entries) - 1,
-                "floor": bisect_right(entries, key, key=_first) - 1,
-                "ceiling": bisect_left(entries, key, key=_first),
-                "lower": bisect_left(entries, key, key=_first) - 1,
-                "higher": bisect_right(entries, key, key=_first),
+                "floor": bisect_right(entries, key, key=_sort_key) - 1,
+                "ceiling": bisect_left(entries, key, key=_sort_key),
+                "lower": bisect_left(entries, key, key=_sort_key) - 1,
+                "higher": bisect_right(entries, key, key=_sort_key),
             }[call.op]
-            return (self._shown(entries[at]) if 0 <= at < len(entries) else NULL) == returned
+            return (self._format_entry(entries[index]) if 0 <= index < len(entries) else NULL) == returned
 
-        return looks(agrees)
+        return query_effect(matches_result)
 
-    def _shown(self, entry: tuple[bytes, str, str]) -> str:
+    def _format_entry(self, entry: tuple[bytes, str, str]) -> str:
         """The entry as a call returns it."""
         return f"[{entry[1]},{entry[2]}]" if self._has_values else entry[1]
 
@@ -151,11 +158,11 @@ class OrderModel(Model):
         return "{" + ", ".join(f"{key}: {value}" for _, key, value in state[0]) + "}"
 
 
-def _first(entry: tuple[bytes, str, str]) -> bytes:
+def _sort_key(entry: tuple[bytes, str, str]) -> bytes:
     return entry[0]
 
 
-def _place(call: Call) -> bytes:
+def _encode_call_key(call: Call) -> bytes:
     """Returns the call's key argument, encoded for sorting."""
     key: Any = from_plain(to_plain(call.args[0]))
     try:
@@ -165,12 +172,12 @@ def _place(call: Call) -> bytes:
 
 
 def _value(entries: Entries, key: bytes) -> str | None:
-    return next((value for at, _, value in entries if at == key), None)
+    return next((value for entry_key, _, value in entries if entry_key == key), None)
 
 
-def _without(entries: Entries, key: bytes) -> Entries:
+def _without_key(entries: Entries, key: bytes) -> Entries:
     return tuple(entry for entry in entries if entry[0] != key)
 
 
-def _with(entries: Entries, entry: tuple[bytes, str, str]) -> Entries:
-    return tuple(sorted((*_without(entries, entry[0]), entry)))
+def _with_entry(entries: Entries, entry: tuple[bytes, str, str]) -> Entries:
+    return tuple(sorted((*_without_key(entries, entry[0]), entry)))

@@ -12,18 +12,18 @@ from html import escape
 from typing import Final, NamedTuple
 from unicodedata import east_asian_width
 
-from quorate.bench.harness.pages import document
+from quorate.bench.harness.pages import render_document
 from quorate.bench.verify.checker.calls import Call, to_plain
 from quorate.bench.verify.checker.check import VALID, Judgement, Verdict
 
-LEFT: Final = 132
-TOP: Final = 44
-LANE: Final = 58
-BAR: Final = 20
-EVENT: Final = 58
+LEFT_MARGIN: Final = 132
+TOP_MARGIN: Final = 44
+LANE_HEIGHT: Final = 58
+BAR_HEIGHT: Final = 20
+EVENT_SPACING: Final = 58
 """The distance between two events in pixels. Events are spaced evenly by their order, not by their time."""
-POINT: Final = 20
-CHARACTER: Final = 7.4
+POINT_SPACING: Final = 20
+CHARACTER_WIDTH: Final = 7.4
 """The width of a character in pixels; wide ones take twice as much."""
 ROWS_MAX: Final = 12
 """How many of the last calls in the order are listed."""
@@ -72,7 +72,7 @@ class _Bar(NamedTuple):
     end: float | None
 
 
-def page(verdict: Verdict, judgement: Judgement | None, title: str) -> str:
+def render_page(verdict: Verdict, judgement: Judgement | None, title: str) -> str:
     """Renders a verdict as an HTML page, with a picture of one of its judgements. The text ends with a
     newline."""
     parts = [f"<h1>{escape(title)}: {verdict.outcome}</h1>"]
@@ -80,23 +80,23 @@ def page(verdict: Verdict, judgement: Judgement | None, title: str) -> str:
     counts = ", ".join(f"{kinds.count(kind)} {kind}" for kind in dict.fromkeys(sorted(kinds)))
     parts.append(f'<p class="dim">{verdict.calls} calls; objects and keys: {counts or "none"}</p>')
     if judgement is not None and judgement.outcome != VALID:
-        parts += _judged(judgement)
+        parts += _render_judgement(judgement)
     else:
         parts.append("<p>Every call has its place in an order that agrees with what all were told.</p>")
-    return document(f"{title}: {verdict.outcome}", _STYLE, "\n".join(parts))
+    return render_document(f"{title}: {verdict.outcome}", _STYLE, "\n".join(parts))
 
 
-def _judged(judgement: Judgement) -> list[str]:
+def _render_judgement(judgement: Judgement) -> list[str]:
     reason = f'<p class="reason"><code>{escape(judgement.reason)}</code></p>'
     parts = [f"<h2>{escape(judgement.title)}</h2>", reason]
     if judgement.window:
-        parts += [_legend(bool(judgement.order)), f'<div class="scroll">{picture(judgement)}</div>']
+        parts += [_render_legend(bool(judgement.order)), f'<div class="scroll">{render_svg(judgement)}</div>']
     if judgement.order:
-        parts += ["<h2>The end of the order that all the rest has</h2>", _order(judgement)]
+        parts += ["<h2>The end of the order that all the rest has</h2>", _render_order(judgement)]
     return parts
 
 
-def _legend(with_order: bool) -> str:
+def _render_legend(with_order: bool) -> str:
     numbers = " Numbers tell the order found: what took effect before what." if with_order else ""
     return (
         '<p class="key dim">Bars go from call to answer; point at one for all of it.'
@@ -108,47 +108,49 @@ def _legend(with_order: bool) -> str:
     )
 
 
-def _order(judgement: Judgement) -> str:
+def _render_order(judgement: Judgement) -> str:
     first = max(len(judgement.order) - ROWS_MAX, 0)
     rows = []
-    for at, call in enumerate(judgement.order[first:], first):
-        state = judgement.states[at] if at < len(judgement.states) else ""
-        rows.append(_row(str(at + 1), call, f'<td class="code">{escape(state)}</td>', ""))
+    for index, call in enumerate(judgement.order[first:], first):
+        state = judgement.states[index] if index < len(judgement.states) else ""
+        rows.append(_render_row(str(index + 1), call, f'<td class="code">{escape(state)}</td>', ""))
     if judgement.blocked is not None:
-        rows.append(_row("?", judgement.blocked, "<td>fits nowhere, here or before</td>", ' class="bad"'))
+        rows.append(
+            _render_row("?", judgement.blocked, "<td>fits nowhere, here or before</td>", ' class="bad"')
+        )
     head = "<tr><th></th><th>call</th><th>process</th><th>afterwards</th></tr>"
     return f"<table>{head}{''.join(rows)}</table>"
 
 
-def _row(number: str, call: Call, last: str, kind: str) -> str:
-    cells = "".join(f'<td class="code">{escape(text)}</td>' for text in (_text(call), call.process))
-    return f"<tr{kind}><td>{number}</td>{cells}{last}</tr>"
+def _render_row(number: str, call: Call, last_cell: str, attributes: str) -> str:
+    cells = "".join(f'<td class="code">{escape(text)}</td>' for text in (_format_call(call), call.process))
+    return f"<tr{attributes}><td>{number}</td>{cells}{last_cell}</tr>"
 
 
-def picture(judgement: Judgement) -> str:
+def render_svg(judgement: Judgement) -> str:
     """The calls around a violation, as SVG."""
     bars, lanes, width = _layout(judgement.window)
-    numbers = {call.line: at for at, call in enumerate(judgement.order, 1)}
+    numbers = {call.line: number for number, call in enumerate(judgement.order, 1)}
     points = _points(bars, numbers)
-    height = TOP + LANE * len(lanes) + 16
-    drawn = [_lane(name, at, width) for at, name in enumerate(lanes)]
+    height = TOP_MARGIN + LANE_HEIGHT * len(lanes) + 16
+    elements = [_render_lane(name, index, width) for index, name in enumerate(lanes)]
     ordered = sorted(points, key=lambda line: numbers[line])
     if len(ordered) > 1:
-        pairs = " ".join(_pair(points[line]) for line in ordered)
-        drawn.append(f'<polyline class="order" points="{pairs}"/>')
-    rooms = _rooms(bars, width)
-    bad = judgement.blocked.line if judgement.blocked is not None else 0
+        pairs = " ".join(_format_point(points[line]) for line in ordered)
+        elements.append(f'<polyline class="order" points="{pairs}"/>')
+    rooms = _label_widths(bars, width)
+    blocked_line = judgement.blocked.line if judgement.blocked is not None else 0
     for bar in bars:
         line = bar.call.line
-        drawn.append(_bar(bar, line == bad, width, rooms[line], line in numbers))
-    drawn += [_point(points[line], numbers[line]) for line in ordered]
-    drawn.append(f'<text class="dim" x="{LEFT}" y="20">time →</text>')
+        elements.append(_render_bar(bar, line == blocked_line, width, rooms[line], line in numbers))
+    elements += [_render_point(points[line], numbers[line]) for line in ordered]
+    elements.append(f'<text class="dim" x="{LEFT_MARGIN}" y="20">time →</text>')
     size = f'width="{width:.0f}" height="{height}" viewBox="0 0 {width:.0f} {height}"'
-    return f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">{"".join(drawn)}</svg>'
+    return f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">{"".join(elements)}</svg>'
 
 
-def _point(at: tuple[float, float], number: int) -> str:
-    x, y = at
+def _render_point(position: tuple[float, float], number: int) -> str:
+    x, y = position
     half = 9 if number < 100 else 6 + 3.5 * len(str(number))
     return (
         f'<rect class="point" x="{x - half:.0f}" y="{y - 9:.0f}" width="{2 * half:.0f}" height="18" rx="9"/>'
@@ -159,12 +161,14 @@ def _point(at: tuple[float, float], number: int) -> str:
 def _layout(window: Sequence[Call]) -> tuple[list[_Bar], list[str], float]:
     """Returns the bars in the order of their starts, the names of the lanes, and the total width."""
     lines = sorted({call.line for call in window} | {_end(call) or call.line for call in window})
-    at = {line: LEFT + 12 + EVENT * place for place, line in enumerate(lines)}
+    x_by_line = {line: LEFT_MARGIN + 12 + EVENT_SPACING * index for index, line in enumerate(lines)}
     lanes = list(dict.fromkeys(call.process for call in window))
-    ends = {call.line: at.get(_end(call) or -1) for call in window}
-    bars = [_Bar(call, lanes.index(call.process), at[call.line], ends[call.line]) for call in window]
-    longest = max((_columns(_text(bar.call)) * CHARACTER + bar.start for bar in bars), default=0.0)
-    return bars, lanes, max(LEFT + EVENT * (len(lines) + 1), longest + 24)
+    ends = {call.line: x_by_line.get(_end(call) or -1) for call in window}
+    bars = [_Bar(call, lanes.index(call.process), x_by_line[call.line], ends[call.line]) for call in window]
+    longest = max(
+        (_columns(_format_call(bar.call)) * CHARACTER_WIDTH + bar.start for bar in bars), default=0.0
+    )
+    return bars, lanes, max(LEFT_MARGIN + EVENT_SPACING * (len(lines) + 1), longest + 24)
 
 
 def _end(call: Call) -> int | None:
@@ -178,31 +182,31 @@ def _points(bars: Sequence[_Bar], numbers: dict[int, int]) -> dict[int, tuple[fl
     last = 0.0
     placed = [bar for bar in bars if bar.call.line in numbers]
     for bar in sorted(placed, key=lambda bar: numbers[bar.call.line]):
-        last = max(bar.start + POINT / 2 + 2, last + POINT)
+        last = max(bar.start + POINT_SPACING / 2 + 2, last + POINT_SPACING)
         if bar.end is not None:
             last = min(last, bar.end - 4)
-        points[bar.call.line] = (last, _y(bar.lane) + BAR / 2)
+        points[bar.call.line] = (last, _y(bar.lane) + BAR_HEIGHT / 2)
     return points
 
 
 def _y(lane: int) -> float:
-    return TOP + LANE * lane + 22
+    return TOP_MARGIN + LANE_HEIGHT * lane + 22
 
 
-def _pair(point: tuple[float, float]) -> str:
+def _format_point(point: tuple[float, float]) -> str:
     return f"{point[0]:.0f},{point[1]:.0f}"
 
 
-def _lane(name: str, at: int, width: float) -> str:
-    y = TOP + LANE * at
-    shown = name if len(name) <= 17 else f"{name[:16]}…"
+def _render_lane(name: str, index: int, width: float) -> str:
+    y = TOP_MARGIN + LANE_HEIGHT * index
+    label = name if len(name) <= 17 else f"{name[:16]}…"
     return (
         f'<line class="lane" x1="0" y1="{y}" x2="{width:.0f}" y2="{y}"/>'
-        f'<text x="12" y="{_y(at) + 14:.0f}">{escape(shown)}<title>{escape(name)}</title></text>'
+        f'<text x="12" y="{_y(index) + 14:.0f}">{escape(label)}<title>{escape(name)}</title></text>'
     )
 
 
-def _rooms(bars: Sequence[_Bar], width: float) -> dict[int, float]:
+def _label_widths(bars: Sequence[_Bar], width: float) -> dict[int, float]:
     """Returns, for each call's line in the history, the width available for its label, up to the next bar in
     its lane."""
     rooms = {}
@@ -212,18 +216,18 @@ def _rooms(bars: Sequence[_Bar], width: float) -> dict[int, float]:
     return rooms
 
 
-def _bar(bar: _Bar, is_bad: bool, width: float, room: float, is_placed: bool) -> str:
+def _render_bar(bar: _Bar, is_bad: bool, width: float, room: float, is_placed: bool) -> str:
     call = bar.call
     y = _y(bar.lane)
     kind = "bad" if is_bad else "unknown" if call.is_unknown else "" if is_placed else "left"
     end = width + 2000 if bar.end is None else bar.end
-    most = max(int(room / CHARACTER) - 1, 4)
-    text = _text(call)
-    shown = text if _columns(text) <= most else f"{_cut(text, most - 1)}…"
+    max_columns = max(int(room / CHARACTER_WIDTH) - 1, 4)
+    text = _format_call(call)
+    label = text if _columns(text) <= max_columns else f"{_cut(text, max_columns - 1)}…"
     return (
-        f'<g class="call {kind}"><title>{escape(_hover(call))}</title>'
+        f'<g class="call {kind}"><title>{escape(_format_tooltip(call))}</title>'
         f'<rect class="bar" x="{bar.start:.0f}" y="{y:.0f}" width="{max(end - bar.start, 6):.0f}"'
-        f' height="{BAR}" rx="4"/><text x="{bar.start:.0f}" y="{y - 6:.0f}">{escape(shown)}</text></g>'
+        f' height="{BAR_HEIGHT}" rx="4"/><text x="{bar.start:.0f}" y="{y - 6:.0f}">{escape(label)}</text></g>'
     )
 
 
@@ -239,13 +243,13 @@ def _cut(text: str, columns: int) -> str:
     return text
 
 
-def _text(call: Call) -> str:
+def _format_call(call: Call) -> str:
     """The call and its result."""
     return repr(call).partition(": ")[2]
 
 
-def _hover(call: Call) -> str:
-    lines = [f"{call.process}: {call.kind} {call.name}", _text(call)]
+def _format_tooltip(call: Call) -> str:
+    lines = [f"{call.process}: {call.kind} {call.name}", _format_call(call)]
     ended = "never ended, or of unknown outcome" if call.end_us is None else f"{call.end_us} µs"
     lines.append(f"{call.start_us} µs – {ended}; line {call.line}")
     if call.read != "linearizable":

@@ -17,7 +17,7 @@ from quorate.bench.verify.checker.moves import (
     States,
     freeze,
     frozen_list,
-    number,
+    require_int,
 )
 
 ANY: Final = object()
@@ -40,10 +40,10 @@ class PlainModel(Model):
         returned = freeze(call.result)
 
         def step(state: State) -> States:
-            held = dict(state[0])
-            result = self._execute(held, call)
+            fields = dict(state[0])
+            result = self._execute(fields, call)
             fits = result is not REFUSED and (call.is_unknown or result is ANY or freeze(result) == returned)
-            return ((frozenset(held.items()),),) if fits else ()
+            return ((frozenset(fields.items()),),) if fits else ()
 
         return Effect(step, lazy=False)
 
@@ -51,12 +51,12 @@ class PlainModel(Model):
         return "{" + ", ".join(f"{key}: {value}" for key, value in sorted(state[0])) + "}"
 
 
-def unknown(call: Call) -> BadResult:
+def unsupported_error(call: Call) -> BadResult:
     """The error for an operation or arguments that a model does not know."""
     return BadResult(call, "the plain model, which other calls on this object need, does not know it")
 
 
-def by_key(call: Call, values: Any) -> dict[str, Any]:
+def freeze_keys(call: Call, values: Any) -> dict[str, Any]:
     """Returns a JSON object from a history as a dict whose keys are canonical JSON texts. Raises
     BadResult."""
     if not isinstance(values, dict):
@@ -81,66 +81,68 @@ class _Entry(NamedTuple):
     members: frozenset[str] = frozenset()
 
 
-def execute_on_map(held: dict[str, _Entry], call: Call) -> Any:
+def execute_on_map(entries: dict[str, _Entry], call: Call) -> Any:
     """Executes a call on a map whose times to live outlast the history."""
     key = freeze(call.args[0]) if call.args else ""
-    found = held.get(key)
+    current = entries.get(key)
     match call.op, call.args:
         case "size", _:
-            return len(held)
+            return len(entries)
         case "contains", _:
-            return found is not None
+            return current is not None
         case "check", [_, 0]:
-            return found is None
+            return current is None
         case "get", _:
-            return found and json.loads(found.value)
+            return current and json.loads(current.value)
         case "get_many", [keys]:
-            present = held.keys() & frozen_list(call, keys, "the keys")
-            return {json.loads(one): json.loads(held[one].value) for one in present}
+            present = entries.keys() & frozen_list(call, keys, "the keys")
+            return {json.loads(one): json.loads(entries[one].value) for one in present}
         case "ttl", _:
-            if found and found.expires:
+            if current and current.expires:
                 return ANY if type(call.result) in (int, float) and call.result > 0 else REFUSED
-            return found and "never"
+            return current and "never"
         case "keeping", [op, *args] if op != "add_once" or len(args) == 2:
-            before = {one: entry.expires for one, entry in held.items()}
+            before = {one: entry.expires for one, entry in entries.items()}
             write = Call(call.process, call.start_us, call.kind, call.name, op, args=args, line=call.line)
-            result = execute_on_map(held, write)
-            held.update({one: entry._replace(expires=before.get(one, True)) for one, entry in held.items()})
+            result = execute_on_map(entries, write)
+            entries.update(
+                {one: entry._replace(expires=before.get(one, True)) for one, entry in entries.items()}
+            )
             return result
         case "set_ttl", [_, ttl]:
-            if found:
-                held[key] = found._replace(expires=ttl is not None)
-            return found is not None
+            if current:
+                entries[key] = current._replace(expires=ttl is not None)
+            return current is not None
         case "remove", [_]:
-            return held.pop(key, None) is not None
+            return entries.pop(key, None) is not None
         case "compare_and_set", [_, old, new]:
-            if found is None or found.value != freeze(old):
+            if current is None or current.value != freeze(old):
                 return False
-            held[key] = _Entry(freeze(new))
+            entries[key] = _Entry(freeze(new))
             return True
         case "increment" | "add_once", _:
-            return _count(held, key, call)
+            return _increment(entries, key, call)
         case "put", [_, value]:
-            held[key] = _Entry(freeze(value))
+            entries[key] = _Entry(freeze(value))
         case "put_many", [items]:
-            held.update({one: _Entry(freeze(value)) for one, value in by_key(call, items).items()})
+            entries.update({one: _Entry(freeze(value)) for one, value in freeze_keys(call, items).items()})
         case "clear", _:
-            held.clear()
+            entries.clear()
         case _:
-            raise unknown(call)
+            raise unsupported_error(call)
     return ANY
 
 
-def _count(held: dict[str, _Entry], key: str, call: Call) -> Any:
-    entry = held.get(key, _Entry("0"))
+def _increment(entries: dict[str, _Entry], key: str, call: Call) -> Any:
+    entry = entries.get(key, _Entry("0"))
     count = json.loads(entry.value)
     if type(count) is not int:
         return REFUSED
     if call.op == "increment":
-        count += number(call, call.args[1], "what is added") if call.args[1:] else 1
-        held[key] = entry._replace(value=str(count))
+        count += require_int(call, call.args[1], "what is added") if call.args[1:] else 1
+        entries[key] = entry._replace(value=str(count))
         return count
     member = freeze(call.args[1])
     is_new = member not in entry.members
-    held[key] = entry._replace(value=str(count + is_new), members=entry.members | {member})
+    entries[key] = entry._replace(value=str(count + is_new), members=entry.members | {member})
     return {"is_new": is_new, "count": count + is_new}

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
-from quorate.bench.verify.checker.moves import freeze, number
+from quorate.bench.verify.checker.moves import freeze, require_int
 from quorate.bench.verify.checker.objects import Finding
 
 _GRANTING: Final = {
@@ -34,11 +34,11 @@ class _Grant:
         result = call.result
         token = result.get("token", result.get("term")) if isinstance(result, dict) else result
         self.call: Final = call
-        self.token: Final = number(call, token, "the token")
+        self.token: Final = require_int(call, token, "the token")
         self.expiry: Call | None = None
-        self.let_go = math.inf
+        self.release_line = math.inf
         """The line of the history at which the holder began to release the grant."""
-        self.downgraded = math.inf
+        self.downgrade_line = math.inf
 
     @property
     def until_us(self) -> float:
@@ -51,7 +51,7 @@ class _Grant:
 
     def is_held(self, line: int, time_us: int) -> bool:
         """Returns whether the grant is certainly still held at this line of the history and this time."""
-        return line < self.let_go and time_us < self.until_us
+        return line < self.release_line and time_us < self.until_us
 
 
 def check_promises(calls: Sequence[Call]) -> Iterator[Finding]:
@@ -60,31 +60,31 @@ def check_promises(calls: Sequence[Call]) -> Iterator[Finding]:
     for call in calls:
         if call.kind in _GRANTING and call.outcome != "fail":
             objects.setdefault((call.kind, call.name), []).append(call)
-    for (kind, name), of_object in objects.items():
-        judged = sum(call.op == "expire" and "until_us" in call.extra for call in of_object)
+    for (kind, name), object_calls in objects.items():
+        promise_count = sum(call.op == "expire" and "until_us" in call.extra for call in object_calls)
         # A deposed leader loses the time that it was promised.
-        if judged and not any(call.op in ("anoint", "demote", "evict") for call in of_object):
-            yield _judge(Finding(f"{kind} {name}", judged), of_object)
+        if promise_count and not any(call.op in ("anoint", "demote", "evict") for call in object_calls):
+            yield _judge(Finding(f"{kind} {name}", promise_count), object_calls)
 
 
-def _judge(kept: Finding, calls: list[Call]) -> Finding:
+def _judge(finding: Finding, calls: list[Call]) -> Finding:
     resizes = [call for call in calls if call.op == "resize"]
-    first = next((call.extra["permits"] for call in calls if "permits" in call.extra), 1)
+    initial_permits = next((call.extra["permits"] for call in calls if "permits" in call.extra), 1)
     earlier: list[_Grant] = []
     for grant in _grants(calls):
         call = grant.call
         line, time_us = call.end_line or 0, call.end_us or 0
         earlier = [one for one in earlier if one.is_held(call.line, call.start_us)]
         held = [one for one in earlier if one.is_held(line, time_us)]
-        for other in _in_the_way(grant, held, _limit(call, first, resizes)):
+        for other in _conflicting_grants(grant, held, _max_permits(call, initial_permits, resizes)):
             if other.expiry is not None:  # Otherwise no order exists, which the search reports.
                 reason = (
                     f"{call!r} returned {(other.until_us - time_us) / 1000:.0f} ms before the time that"
                     f" remaining() had promised for token {other.token}, whose holder had not let go"
                 )
-                return kept._replace(reason=reason, call=call, related=(other.call, other.expiry, call))
+                return finding._replace(reason=reason, call=call, related=(other.call, other.expiry, call))
         earlier.append(grant)
-    return kept
+    return finding
 
 
 def _grants(calls: list[Call]) -> list[_Grant]:
@@ -93,19 +93,19 @@ def _grants(calls: list[Call]) -> list[_Grant]:
     grants = {grant.token: grant for grant in (_Grant(call) for call in granted if call.result is not None)}
     for call in calls:
         if call.op in ("release", "resign", "downgrade", "expire"):
-            grant = grants.get(number(call, call.args[0], "the token"))
+            grant = grants.get(require_int(call, call.args[0], "the token"))
             if grant is None:
                 continue
             if call.op == "downgrade":
-                grant.downgraded = min(grant.downgraded, call.line)
+                grant.downgrade_line = min(grant.downgrade_line, call.line)
             elif call.op != "expire":
-                grant.let_go = min(grant.let_go, call.line)
+                grant.release_line = min(grant.release_line, call.line)
             elif grant.expiry is None or call.extra.get("until_us", 0) > grant.until_us:
                 grant.expiry = call
     return [grants[token] for token in sorted(grants)]
 
 
-def _in_the_way(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
+def _conflicting_grants(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
     """The ``held`` grants that exclude ``grant``. ``limit``: the permits of a semaphore."""
     call = grant.call
     match call.kind:
@@ -115,22 +115,22 @@ def _in_the_way(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
             return held if sum(_permits(one.call) for one in (grant, *held)) > limit else []
         case "read_write_lock" if call.op.endswith("read"):
             writers = [one for one in held if one.call.op.endswith("write")]
-            return [one for one in writers if one.downgraded > (call.end_line or 0)]
+            return [one for one in writers if one.downgrade_line > (call.end_line or 0)]
         case _:
             return held
 
 
 def _permits(call: Call) -> int:
-    return number(call, call.args[0], "permits") if call.args else 1
+    return require_int(call, call.args[0], "permits") if call.args else 1
 
 
-def _limit(call: Call, first: int, resizes: list[Call]) -> int:
+def _max_permits(call: Call, initial_permits: int, resizes: list[Call]) -> int:
     """The most permits that a semaphore can have had during a call."""
     done = [one.line for one in resizes if one.outcome == "ok" and (one.end_line or 0) < call.line]
     last = max(done, default=0)
     possible = [
-        _permits(one)
-        for one in resizes
-        if one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > last)
+        _permits(resize)
+        for resize in resizes
+        if resize.line < (call.end_line or 0) and (resize.is_unknown or (resize.end_line or 0) > last)
     ]
-    return max(possible if done else [first, *possible])
+    return max(possible if done else [initial_permits, *possible])

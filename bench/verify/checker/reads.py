@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
 from quorate.bench.verify.checker.moves import ABSENT, NULL, freeze
-from quorate.bench.verify.checker.objects import Finding, place
+from quorate.bench.verify.checker.objects import Finding, call_position
 
 END_OF_TIME: Final = 1 << 62
 _UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock", "together")
@@ -50,15 +50,15 @@ class _Floor:
     """The oldest state that a read may return: the highest revision and the latest beginning of the changes
     that it must include."""
 
-    __slots__ = ("revision", "start", "why")
+    __slots__ = ("evidence", "revision", "start")
 
     def __init__(self) -> None:
         self.revision = self.start = 0
-        self.why: list[Call] = []
+        self.evidence: list[Call] = []
 
     def add(self, change: _Change) -> None:
         if (change.revision or 0) > self.revision or change.start > self.start:
-            self.why = [*self.why[-1:], change.call] if change.call is not None else self.why
+            self.evidence = [*self.evidence[-1:], change.call] if change.call is not None else self.evidence
         self.revision = max(self.revision, change.revision or 0)
         self.start = max(self.start, change.start)
 
@@ -94,7 +94,7 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
         if is_query and call.is_unknown:
             continue
         is_unjudged = (call.kind, call.name) in opaque or call.kind in _UNJUDGED
-        if is_unjudged or call.op in KINDS[call.kind].whole or _shown(call) is None:
+        if is_unjudged or call.op in KINDS[call.kind].whole or _observed_value(call) is None:
             unjudged += is_query and call.read != "linearizable"
             continue
         key = freeze(call.args[0]) if KINDS[call.kind].whole else None
@@ -104,12 +104,12 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
             cell.reads.append(call)
         else:
             cell.changes += _changes(call)
-    found = []
+    findings = []
     for (kind, name, _), cell in cells.items():
         cell.changes += cleared.get((kind, name), [])
         if any(read.read != "linearizable" for read in cell.reads):
-            found.append(_judge(cell, initial=freeze(0) if kind == "counter" else ABSENT))
-    return found, unjudged
+            findings.append(_judge(cell, initial=freeze(0) if kind == "counter" else ABSENT))
+    return findings, unjudged
 
 
 def _is_opaque(call: Call) -> bool:
@@ -125,7 +125,7 @@ def _change(call: Call, value: str | None, revision: int | None = None) -> _Chan
     return _Change(call, value, call.line, end, revision)
 
 
-def _shown(call: Call) -> str | None:
+def _observed_value(call: Call) -> str | None:
     """Returns the value that a read observed: ``ABSENT`` if there was no value, or None if the result does
     not reveal it. For a call that is not a read, returns ``ABSENT``."""
     if not OPERATIONS[call.kind][call.op].is_query:
@@ -148,26 +148,26 @@ def _changes(call: Call) -> Iterator[_Change]:
     if call.outcome == "ok" and call.result is False and call.op not in ("add", "remove"):
         return
     args = [freeze(arg) for arg in call.args]
-    at = place(call)
+    position = call_position(call)
     match call.kind, call.op:
         case "set", "add" | "remove":
             if call.result is not False:
-                yield _change(call, freeze(True) if call.op == "add" else ABSENT, at)
+                yield _change(call, freeze(True) if call.op == "add" else ABSENT, position)
         case "register" | "map", "remove" | "pop" | "unset":
             if call.result is not False:
-                yield _change(call, ABSENT, at)
+                yield _change(call, ABSENT, position)
         case "map", "put" | "get_and_put" | "put_if_absent" | "replace":
-            yield _change(call, args[1], at)
+            yield _change(call, args[1], position)
         case "register", "set" | "get_and_set" | "replace":
-            yield _change(call, args[0], at)
+            yield _change(call, args[0], position)
         case "register" | "map" | "counter", "compare_and_set":
-            yield _change(call, args[-1], at)
+            yield _change(call, args[-1], position)
         case "counter", "set":
-            yield _change(call, args[0], at)
+            yield _change(call, args[0], position)
         case "counter", "get_and_add" if call.outcome == "ok":
-            yield _change(call, freeze(call.result + call.args[0]), at)
+            yield _change(call, freeze(call.result + call.args[0]), position)
         case "counter" | "map", "add" | "increment" | "decrement" if call.outcome == "ok":
-            yield _change(call, freeze(call.result), at)
+            yield _change(call, freeze(call.result), position)
         case "lock" | "election", "acquire" | "try_acquire" | "campaign" if call.outcome == "ok":
             result = call.result
             token = result.get("token", result.get("term")) if isinstance(result, dict) else result
@@ -176,7 +176,7 @@ def _changes(call: Call) -> Iterator[_Change]:
         case "lock" | "election", "release" | "resign" | "expire":
             return
         case _:
-            yield _change(call, None, at)
+            yield _change(call, None, position)
 
 
 def _judge(cell: _Cell, initial: str) -> Finding:
@@ -184,46 +184,50 @@ def _judge(cell: _Cell, initial: str) -> Finding:
     by_value: dict[str | None, list[_Change]] = {}
     for change in changes:
         by_value.setdefault(change.value, []).append(change)
-    acknowledged = _Acknowledged(changes)
+    acknowledged = _ChangeIndex(changes)
     sessions: dict[str, _Floor] = {}
     waiting = sorted(
         [(change.end, 0, change) for change in changes if change.end < END_OF_TIME and change.call],
         key=lambda one: one[0],
     )
     seen: list[tuple[int, str, _Change]] = []
-    judged = at = 0
+    judged = index = 0
     for read in sorted(cell.reads, key=lambda one: one.line):
-        while at < len(waiting) and waiting[at][0] < read.line:
-            change = waiting[at][2]
+        while index < len(waiting) and waiting[index][0] < read.line:
+            change = waiting[index][2]
             if change.call is not None:
                 sessions.setdefault(_session(change.call), _Floor()).add(change)
-            at += 1
-        for one in [one for one in seen if one[0] < read.line]:
-            sessions.setdefault(one[1], _Floor()).add(one[2])
-            seen.remove(one)
-        found = _candidates(read, by_value)
+            index += 1
+        for observation in [observation for observation in seen if observation[0] < read.line]:
+            sessions.setdefault(observation[1], _Floor()).add(observation[2])
+            seen.remove(observation)
+        candidates = _candidates(read, by_value)
         if read.read != "linearizable":
             judged += 1
-            reason, why = _wrong(read, found, sessions.get(_session(read)), acknowledged, by_value)
+            reason, evidence = _find_violation(
+                read, candidates, sessions.get(_session(read)), acknowledged, by_value
+            )
             if reason:
                 text = f"{read!r} ({read.read}): {reason}"
-                related = [read, *why, *(one.call for one in found[-6:] if one.call)]
+                related = [read, *evidence, *(one.call for one in candidates[-6:] if one.call)]
                 return Finding(cell.title, judged, text, read, related)
-        if None not in by_value and found:
-            seen.append((read.end_line or 0, _session(read), _least(read, found, acknowledged)))
+        if None not in by_value and candidates:
+            seen.append(
+                (read.end_line or 0, _session(read), _oldest_observed(read, candidates, acknowledged))
+            )
     return Finding(cell.title, judged)
 
 
-def _least(read: Call, found: Sequence[_Change], acknowledged: _Acknowledged) -> _Change:
+def _oldest_observed(read: Call, candidates: Sequence[_Change], acknowledged: _ChangeIndex) -> _Change:
     """Returns a lower bound on what the client has seen after this read: the lowest revision and the earliest
     start among the changes that the read may have returned."""
     if read.read == "linearizable":
-        floor = acknowledged.before(read.start_us)
-        found = [change for change in found if not floor.is_above(change)] or found
-    revision = min(change.revision or 0 for change in found)
-    start = min(change.start for change in found)
-    shown = found[0].call if len(found) == 1 else read
-    return _Change(shown, None, start, 0, revision)
+        floor = acknowledged.floor_before(read.start_us)
+        candidates = [change for change in candidates if not floor.is_above(change)] or candidates
+    revision = min(change.revision or 0 for change in candidates)
+    start = min(change.start for change in candidates)
+    evidence = candidates[0].call if len(candidates) == 1 else read
+    return _Change(evidence, None, start, 0, revision)
 
 
 def _session(call: Call) -> str:
@@ -234,20 +238,20 @@ def _session(call: Call) -> str:
 
 def _candidates(read: Call, by_value: dict[str | None, list[_Change]]) -> list[_Change]:
     """The changes that the read may have returned."""
-    shown = _shown(read)
-    if shown == "?":
-        return [change for value, found in by_value.items() if value != ABSENT for change in found]
-    found = list(by_value.get(shown, ()))
-    if read.op == "get" and shown == NULL:
-        found += by_value.get(ABSENT, ())
+    observed = _observed_value(read)
+    if observed == "?":
+        return [change for value, changes in by_value.items() if value != ABSENT for change in changes]
+    candidates = list(by_value.get(observed, ()))
+    if read.op == "get" and observed == NULL:
+        candidates += by_value.get(ABSENT, ())
     revision = read.result.get("revision") if isinstance(read.result, dict) else read.position
-    if read.op in ("entry", "get") and revision is not None and shown != ABSENT:
-        found = [change for change in found if change.revision in (None, revision)]
-        found = [change._replace(revision=revision) for change in found]
-    return found
+    if read.op in ("entry", "get") and revision is not None and observed != ABSENT:
+        candidates = [change for change in candidates if change.revision in (None, revision)]
+        candidates = [change._replace(revision=revision) for change in candidates]
+    return candidates
 
 
-class _Acknowledged:
+class _ChangeIndex:
     """The changes ordered by end and by revision, to find what a read must include."""
 
     def __init__(self, changes: Sequence[_Change]) -> None:
@@ -263,45 +267,45 @@ class _Acknowledged:
             self._floors.append((max(revision, change.revision or 0), max(start, change.start), newer))
         self._revisions: Final = sorted(change.revision for change in changes if change.revision is not None)
 
-    def before(self, time_us: int) -> _Floor:
+    def floor_before(self, time_us: int) -> _Floor:
         """Returns the lower bound for a read that must include all changes that ended before ``time_us``."""
         floor = _Floor()
         floor.revision, floor.start, call = self._floors[bisect_left(self._ends, time_us)]
-        floor.why = [] if call is None else [call]
+        floor.evidence = [] if call is None else [call]
         return floor
 
-    def upto(self, revision: int) -> _Floor:
+    def floor_at_revision(self, revision: int) -> _Floor:
         """Returns the lower bound for a read that must include all changes up to ``revision``."""
         floor = _Floor()
-        at = bisect_right(self._revisions, revision)
-        floor.revision = self._revisions[at - 1] if at else 0
+        index = bisect_right(self._revisions, revision)
+        floor.revision = self._revisions[index - 1] if index else 0
         return floor
 
 
-def _wrong(
+def _find_violation(
     read: Call,
-    found: list[_Change],
+    candidates: list[_Change],
     session: _Floor | None,
-    acknowledged: _Acknowledged,
+    acknowledged: _ChangeIndex,
     by_value: dict[str | None, list[_Change]],
 ) -> tuple[str, list[Call]]:
     """Returns why a read is wrong, and the calls that prove it. The reason is empty if the read is valid."""
     if None in by_value:
-        found = [*found, *by_value[None]]
-    if not found:
+        candidates = [*candidates, *by_value[None]]
+    if not candidates:
         return "this value was never written", []
-    begun = [change for change in found if change.start < (read.end_line or END_OF_TIME)]
+    begun = [change for change in candidates if change.start < (read.end_line or END_OF_TIME)]
     if not begun:
         return "this value was written only later", []
     floors = [("its client had already seen a later state", session)]
     if read.read == "causal" and "after" in read.extra:
         after = read.extra["after"]
-        floors.append((f"it is older than position {after}", acknowledged.upto(after)))
+        floors.append((f"it is older than position {after}", acknowledged.floor_at_revision(after)))
     if read.read == "stale":
         bound_ms = read.extra["bound_ms"]
-        floor = acknowledged.before(read.start_us - bound_ms * 1000)
+        floor = acknowledged.floor_before(read.start_us - bound_ms * 1000)
         floors.append((f"a later state was acknowledged more than {bound_ms} ms before", floor))
     for reason, floor_or_none in floors:
         if floor_or_none is not None and all(map(floor_or_none.is_above, begun)):
-            return reason, floor_or_none.why
+            return reason, floor_or_none.evidence
     return "", []

@@ -10,8 +10,8 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NoReturn, TypeGuard
 
-from quorate.bench.verify.checker.calls import READS, Call, from_plain, to_plain
-from quorate.bench.verify.checker.kinds import call_error
+from quorate.bench.verify.checker.calls import READ_LEVELS, Call, from_plain, to_plain
+from quorate.bench.verify.checker.kinds import find_call_error
 
 FORMAT: Final = "quorate-history"
 VERSION: Final = 1
@@ -59,7 +59,7 @@ class Recorder:
         """The ``remaining`` function of each grant that is still held, by kind, name and token."""
         self._promised_us: Final[dict[tuple[str, str, int], int]] = {}
         self._last_us = 0
-        self._line({"format": FORMAT, "version": VERSION, **metadata})
+        self._write_line({"format": FORMAT, "version": VERSION, **metadata})
 
     def invoke(
         self,
@@ -73,13 +73,13 @@ class Recorder:
         **extra: Any,
     ) -> None:
         """Records that a process begins a call."""
-        given = list(args)
-        wrong = call_error(kind, op, given, read) or self._wrong(process)
-        if wrong is not None:
-            raise ValueError(wrong)
+        arg_list = list(args)
+        problem = find_call_error(kind, op, arg_list, read) or self._find_process_error(process)
+        if problem is not None:
+            raise ValueError(problem)
         self._open.add(process)
-        call = {"kind": kind, "name": name, "op": op, "args": given, **extra}
-        self._event("invoke", process, call if read is None else {**call, "read": read})
+        call = {"kind": kind, "name": name, "op": op, "args": arg_list, **extra}
+        self._write_event("invoke", process, call if read is None else {**call, "read": read})
 
     def ok(self, process: str, result: Any = None, *, position: int | None = None) -> None:
         """Records a result. ``position``: the revision at which the call took effect, or that it read."""
@@ -116,19 +116,19 @@ class Recorder:
         """Records that the grant with this token may be lost at any time from now on, because its lease was
         not renewed. For a grant tracked by ``follow``, also records the promised time, unless ``lets_go``
         says that its holder gives it up."""
-        process = self.fresh(f"lease {name} {token}")
+        process = self.new_process_name(f"lease {name} {token}")
         self._followed.pop((kind, name, token), None)
         until_us = self._promised_us.pop((kind, name, token), None)
         promise: dict[str, Any] = {} if until_us is None or lets_go else {"until_us": until_us}
         self.invoke(process, kind, name, "expire", [token], **promise)
 
-    def fresh(self, process: str) -> str:
+    def new_process_name(self, process: str) -> str:
         """A new process name for the caller after an unknown outcome: ``c1.0`` → ``c1.0#2`` → …"""
         stem = process.partition("#")[0]
-        life = self._lives[stem] = self._lives.get(stem, 1) + 1
-        return f"{stem}#{life}"
+        incarnation = self._lives[stem] = self._lives.get(stem, 1) + 1
+        return f"{stem}#{incarnation}"
 
-    def _wrong(self, process: str) -> str | None:
+    def _find_process_error(self, process: str) -> str | None:
         if process in self._open:
             return f"process {process!r} has a call open"
         if process in self._ended:
@@ -139,33 +139,33 @@ class Recorder:
         if process not in self._open:
             raise ValueError(f"process {process!r} has no call open")
         self._open.discard(process)
-        self._event(type, process, fields)
+        self._write_event(type, process, fields)
 
-    def _event(self, type: str, process: str, fields: dict[str, Any]) -> None:
+    def _write_event(self, type: str, process: str, fields: dict[str, Any]) -> None:
         now_us = self._now_us()
         if now_us < self._last_us:
             raise ValueError(f"time went back from {self._last_us} to {now_us}")
         self._last_us = now_us
-        self._line({"type": type, "process": process, "time_us": now_us, **fields})
+        self._write_line({"type": type, "process": process, "time_us": now_us, **fields})
 
-    def _line(self, event: dict[str, Any]) -> None:
+    def _write_line(self, event: dict[str, Any]) -> None:
         self._write(json.dumps(to_plain(event), ensure_ascii=False, separators=(",", ":")) + "\n")
 
 
 def parse(lines: Iterable[str | bytes]) -> History:
     """Parses a history, which may end with empty lines. Raises HistoryFormatError for a wrong line."""
     reader = _Reader()
-    empty = 0
+    first_empty_line = 0
     for number, line in enumerate(lines, 1):
         if not line.strip():
-            empty = empty or number
+            first_empty_line = first_empty_line or number
             continue
-        if empty:
-            reader.number = empty
-            reader.wrong("an empty line: only the end may have some")
+        if first_empty_line:
+            reader.number = first_empty_line
+            reader.reject("an empty line: only the end may have some")
         reader.take(number, line)
     if not reader.number:
-        reader.wrong("the history is empty: it must begin with its format and version")
+        reader.reject("the history is empty: it must begin with its format and version")
     return History(reader.metadata, reader.calls)
 
 
@@ -180,82 +180,84 @@ class _Reader:
         self._ended: dict[str, int] = {}
         self._last_us = 0
 
-    def wrong(self, reason: str) -> NoReturn:
+    def reject(self, reason: str) -> NoReturn:
         raise HistoryFormatError(max(self.number, 1), reason)
 
     def take(self, number: int, line: str | bytes) -> None:
         self.number = number
-        event = self._object(line)
+        event = self._parse_object(line)
         if number == 1:
-            self._header(event)
+            self._parse_header(event)
             return
-        type, process = self._text(event, "type"), self._text(event, "process")
+        type, process = self._text_field(event, "type"), self._text_field(event, "process")
         time_us = event.get("time_us")
         if not _is_whole(time_us):
-            self.wrong("time_us is to be a whole number of microseconds, not below 0")
+            self.reject("time_us is to be a whole number of microseconds, not below 0")
         if time_us < self._last_us:
-            self.wrong(f"time goes back, from {self._last_us} to {time_us}")
+            self.reject(f"time goes back, from {self._last_us} to {time_us}")
         self._last_us = time_us
         if type == "invoke":
             self._invoke(process, time_us, event)
         elif type in ENDS:
             self._end(type, process, time_us, event)
         else:
-            self.wrong(f"unknown type {type!r}: one of invoke, {', '.join(ENDS)}")
+            self.reject(f"unknown type {type!r}: one of invoke, {', '.join(ENDS)}")
 
-    def _object(self, line: str | bytes) -> dict[str, Any]:
+    def _parse_object(self, line: str | bytes) -> dict[str, Any]:
         if len(line) > LINE_BYTES_MAX:
-            self.wrong(f"a line of {len(line)} bytes; at most {LINE_BYTES_MAX} are read")
+            self.reject(f"a line of {len(line)} bytes; at most {LINE_BYTES_MAX} are read")
         try:
-            event = from_plain(json.loads(line, parse_constant=self._constant))
+            event = from_plain(json.loads(line, parse_constant=self._reject_constant))
         except UnicodeDecodeError:
-            self.wrong("not UTF-8")
+            self.reject("not UTF-8")
         except HistoryFormatError:
             raise
         except RecursionError:
-            self.wrong("nested too deep")
+            self.reject("nested too deep")
         except json.JSONDecodeError as error:
-            self.wrong(f"not JSON: {error.msg} at column {error.colno}")
+            self.reject(f"not JSON: {error.msg} at column {error.colno}")
         except ValueError as error:
-            self.wrong(str(error))
+            self.reject(str(error))
         if not isinstance(event, dict):
-            self.wrong("not a JSON object")
+            self.reject("not a JSON object")
         return event
 
-    def _constant(self, name: str) -> NoReturn:
-        self.wrong(f"not JSON: {name} is not a number")
+    def _reject_constant(self, name: str) -> NoReturn:
+        self.reject(f"not JSON: {name} is not a number")
 
-    def _header(self, event: dict[str, Any]) -> None:
+    def _parse_header(self, event: dict[str, Any]) -> None:
         if event.get("format") != FORMAT:
-            self.wrong(f'not a history: the first line must have "format": "{FORMAT}"')
+            self.reject(f'not a history: the first line must have "format": "{FORMAT}"')
         if "version" not in event:
-            self.wrong(f"'version' is missing; this program reads version {VERSION}")
+            self.reject(f"'version' is missing; this program reads version {VERSION}")
         if event["version"] != VERSION or isinstance(event["version"], bool):
-            self.wrong(f"a history of version {event.get('version')!r}; this program reads version {VERSION}")
+            self.reject(
+                f"a history of version {event.get('version')!r}; this program reads version {VERSION}"
+            )
         self.metadata = event
 
-    def _text(self, event: dict[str, Any], field: str) -> str:
+    def _text_field(self, event: dict[str, Any], field: str) -> str:
         value = event.get(field)
         if not isinstance(value, str) or (not value and field != "name"):
-            self.wrong(f"{field!r} is missing" if field not in event else f"{field!r} must be a text")
+            self.reject(f"{field!r} is missing" if field not in event else f"{field!r} must be a text")
         return value
 
     def _invoke(self, process: str, time_us: int, event: dict[str, Any]) -> None:
         if process in self._open:
-            self.wrong(f"process {process!r} has a call open since line {self._open[process].line}")
+            self.reject(f"process {process!r} has a call open since line {self._open[process].line}")
         if process in self._ended:
-            self.wrong(
+            self.reject(
                 f"process {process!r} makes a call, but the outcome of its last one is unknown"
                 f" (line {self._ended[process]}): its caller must use a new name"
             )
-        kind, name, op = (self._text(event, field) for field in ("kind", "name", "op"))
+        kind, name, op = (self._text_field(event, field) for field in ("kind", "name", "op"))
         args = event.get("args", [])
         if not isinstance(args, list):
-            self.wrong("'args' must be an array")
+            self.reject("'args' must be an array")
         read = event.get("read")
-        wrong = call_error(kind, op, args, read)
-        if wrong is not None:
-            self.wrong(wrong)
+        problem = find_call_error(kind, op, args, read)
+        if problem is not None:
+            self.reject(problem)
         extra = {field: value for field, value in event.items() if field not in _INVOKE_FIELDS}
         self._check_extra(read, extra)
         call = Call(
@@ -265,7 +267,7 @@ class _Reader:
             name=name,
             op=op,
             args=args,
-            read=read or READS[0],
+            read=read or READ_LEVELS[0],
             extra=extra,
             line=self.number,
         )
@@ -275,22 +277,22 @@ class _Reader:
     def _check_extra(self, read: str | None, extra: dict[str, Any]) -> None:
         for field in ("bound_ms", "after", "until_us"):
             if field in extra and not _is_whole(extra[field]):
-                self.wrong(f"{field!r} must be a whole number from 0")
+                self.reject(f"{field!r} must be a whole number from 0")
         for field in ("session", "watch"):
             if not isinstance(extra.get(field, ""), str):
-                self.wrong(f"{field!r} must be a text")
+                self.reject(f"{field!r} must be a text")
         if not isinstance(extra.get("pinned", False), bool):
-            self.wrong("'pinned' must be true or false")
+            self.reject("'pinned' must be true or false")
         if read == "stale" and "bound_ms" not in extra:
-            self.wrong("a stale read needs its bound, 'bound_ms'")
+            self.reject("a stale read needs its bound, 'bound_ms'")
 
     def _end(self, type: str, process: str, time_us: int, event: dict[str, Any]) -> None:
         call = self._open.pop(process, None)
         if call is None:
-            self.wrong(f"process {process!r} has no call open that could end")
+            self.reject(f"process {process!r} has no call open that could end")
         position = event.get("position")
         if position is not None and not _is_whole(position):
-            self.wrong("'position' must be a whole number from 0")
+            self.reject("'position' must be a whole number from 0")
         call.outcome = type
         call.end_line = self.number
         call.result = event.get("result")

@@ -27,7 +27,7 @@ CONFIGURATION_BYTES: Final = 350
 """The bytes that a remembered configuration uses, not counting its state and its set of unknown calls."""
 
 
-class Found(NamedTuple):
+class SearchResult(NamedTuple):
     """The result of a search."""
 
     order: list[Move]
@@ -42,7 +42,7 @@ class Found(NamedTuple):
     configurations: int
 
 
-class _Class:
+class _MoveGroup:
     """Moves of unknown outcome with the same effect, sorted by start. ``low`` is the group's first bit in the
     bit set of used moves."""
 
@@ -65,28 +65,28 @@ class _Unknowns:
         for move in sorted(mays, key=lambda move: move.start):
             group = (move.call.op, freeze(move.call.args)) if move.effect.alike else move.call.line
             groups.setdefault(group, []).append(move)
-        classes: list[_Class] = []
+        classes: list[_MoveGroup] = []
         low = 0
         for moves in groups.values():
-            classes.append(_Class(moves, low))
+            classes.append(_MoveGroup(moves, low))
             low += len(moves)
         self._eager: Final = [one for one in classes if not one.is_lazy]
         self._lazy: Final = [one for one in classes if one.is_lazy]
         self._any: Final = [one for one in self._lazy if one.gives is None]
-        self._giving: Final[dict[object, list[_Class]]] = {}
-        for one in self._lazy:
-            if one.gives is not None:
-                self._giving.setdefault(one.gives, []).append(one)
+        self._giving: Final[dict[object, list[_MoveGroup]]] = {}
+        for move_group in self._lazy:
+            if move_group.gives is not None:
+                self._giving.setdefault(move_group.gives, []).append(move_group)
 
     def choices(self, illegal: Sequence[Move], used: int, before: int) -> Iterator[tuple[Move, int]]:
         """Yields the moves of unknown outcome that began before line ``before`` and may make one of the
         ``illegal`` moves possible. Each comes with its bit for the set ``used``."""
-        for one in (*self._eager, *self._helpful(illegal)):
-            at = (used & one.mask).bit_count()
-            if at < len(one.moves) and one.moves[at].start < before:
-                yield one.moves[at], 1 << (one.low + at)
+        for group in (*self._eager, *self._enabling_groups(illegal)):
+            index = (used & group.mask).bit_count()
+            if index < len(group.moves) and group.moves[index].start < before:
+                yield group.moves[index], 1 << (group.low + index)
 
-    def _helpful(self, illegal: Sequence[Move]) -> Sequence[_Class]:
+    def _enabling_groups(self, illegal: Sequence[Move]) -> Sequence[_MoveGroup]:
         if not illegal or not self._lazy:
             return ()
         wanted: set[object] = set()
@@ -96,33 +96,33 @@ class _Unknowns:
             wanted |= move.effect.wants
         if self._any and wanted:
             return self._lazy
-        found: list[_Class] = []
-        left = list(wanted)
-        while left:
-            for one in self._giving.get(left.pop(), ()):
-                found.append(one)
-                if one.wants is None:
+        groups: list[_MoveGroup] = []
+        pending = list(wanted)
+        while pending:
+            for group in self._giving.get(pending.pop(), ()):
+                groups.append(group)
+                if group.wants is None:
                     return self._lazy
-                left += one.wants - wanted
-                wanted |= one.wants
-        return found
+                pending += group.wants - wanted
+                wanted |= group.wants
+        return groups
 
 
-class _Lines:
+class _EventList:
     """A doubly linked list of the starts and ends of unplaced moves. Node 2i is the start of move i, and node
     2i + 1 is its end."""
 
     def __init__(self, musts: Sequence[Move]) -> None:
         self.moves: Final = sorted(musts, key=lambda move: (move.start, move.end or 0))
         self._head: Final = 2 * len(self.moves)
-        nodes = sorted(range(self._head), key=self._place)
+        nodes = sorted(range(self._head), key=self._sort_key)
         self._next: Final = [0] * (self._head + 1)
         self._last: Final = [0] * (self._head + 1)
         for before, after in zip([self._head, *nodes], [*nodes, self._head], strict=True):
             self._next[before] = after
             self._last[after] = before
 
-    def _place(self, node: int) -> tuple[int, int, int]:
+    def _sort_key(self, node: int) -> tuple[int, int, int]:
         move = self.moves[node >> 1]
         return ((move.end or 0) if node & 1 else move.start, node & 1, node)
 
@@ -130,32 +130,32 @@ class _Lines:
         """Returns the indexes of the moves that may be placed next, and the move with the earliest end, which
         rules out every move that starts later."""
         following = self._next
-        found: list[int] = []
+        indexes: list[int] = []
         node = following[self._head]
         while node != self._head:
             if node & 1:
-                if len(found) > 1:
-                    found.sort(key=self._rank)
-                return found, self.moves[node >> 1]
-            found.append(node >> 1)
+                if len(indexes) > 1:
+                    indexes.sort(key=self._rank)
+                return indexes, self.moves[node >> 1]
+            indexes.append(node >> 1)
             node = following[node]
-        return found, None
+        return indexes, None
 
-    def _rank(self, at: int) -> tuple[int, int]:
-        move = self.moves[at]
+    def _rank(self, index: int) -> tuple[int, int]:
+        move = self.moves[index]
         return move.rank or (move.end or 0, 0)
 
-    def lift(self, at: int) -> None:
+    def lift(self, index: int) -> None:
         """Removes a placed move."""
         following, last = self._next, self._last
-        for node in (2 * at, 2 * at + 1):
+        for node in (2 * index, 2 * index + 1):
             following[last[node]] = following[node]
             last[following[node]] = last[node]
 
-    def put_back(self, at: int) -> None:
+    def put_back(self, index: int) -> None:
         """Restores the move that was removed last."""
         following, last = self._next, self._last
-        for node in (2 * at + 1, 2 * at):
+        for node in (2 * index + 1, 2 * index):
             following[last[node]] = node
             last[following[node]] = node
 
@@ -177,24 +177,24 @@ class _Needs:
             for move in moves:
                 self.count(move, 1)
 
-    def count(self, move: Move, by: int) -> None:
+    def count(self, move: Move, delta: int) -> None:
         """Adds a remaining move (1) or removes it (-1)."""
         effect = move.effect
         if effect.gives is not None:
-            self._givers[effect.gives] = self._givers.get(effect.gives, 0) + by
+            self._givers[effect.gives] = self._givers.get(effect.gives, 0) + delta
         if move.end is not None and effect.wants is not None and len(effect.wants) == 1:
             (wanted,) = effect.wants
-            self._wanted[wanted] = self._wanted.get(wanted, 0) + by
+            self._wanted[wanted] = self._wanted.get(wanted, 0) + delta
 
     def forbids(self, move: Move, before: State, after: State) -> bool:
         """Returns whether placing the move would overwrite a value that is still needed and cannot be
         restored."""
-        left = before[0]
-        if after[0] == left or self._givers.get(left):
+        old_value = before[0]
+        if after[0] == old_value or self._givers.get(old_value):
             return False
         wants = move.effect.wants
-        mine = move.end is not None and wants is not None and len(wants) == 1 and left in wants
-        return self._wanted.get(left, 0) > mine
+        is_own_need = move.end is not None and wants is not None and len(wants) == 1 and old_value in wants
+        return self._wanted.get(old_value, 0) > is_own_need
 
 
 class _Frame(NamedTuple):
@@ -211,7 +211,7 @@ class Search:
     """One search for a linearization. ``is_over`` returns True when the time is up."""
 
     def __init__(self, problem: Problem, is_over: Callable[[], bool], memory_bytes: int) -> None:
-        self._lines: Final = _Lines(problem.musts)
+        self._lines: Final = _EventList(problem.musts)
         self._unknowns: Final = _Unknowns(problem.mays)
         self._needs: Final = _Needs(problem)
         self._initial: Final = problem.initial
@@ -224,30 +224,30 @@ class Search:
         """The number of placed moves whose order is known."""
         self._placed: list[Move] = []
         self._lifted: list[int] = []
-        self._best = Found([], None, None, problem.initial, 0)
+        self._best = SearchResult([], None, None, problem.initial, 0)
         self._best_left = len(problem.musts) + 1
 
-    def run(self) -> Found:
+    def run(self) -> SearchResult:
         """Runs the search until it finds an order, proves that none exists, or reaches a limit."""
-        left = len(self._lines.moves)
+        remaining = len(self._lines.moves)
         frames = [_Frame(self._options(self._initial, 0), self._initial, 0, 0, 0)]
         steps = 0
-        while left:
+        while remaining:
             steps += 1
-            if steps % CHECK_EVERY == 0 and (reason := self._bound()) is not None:
-                self._note(frames[-1].state, left)
-                return self._found(reason)
+            if steps % CHECK_EVERY == 0 and (reason := self._exceeded_limit()) is not None:
+                self._update_best(frames[-1].state, remaining)
+                return self._best_result(reason)
             frame = frames[-1]
             option = next(frame.options, None)
             if option is None:
-                self._note(frame.state, left)
+                self._update_best(frame.state, remaining)
                 frames.pop()
                 if not frames:
-                    return self._found(None)
-                left += self._undo()
+                    return self._best_result(None)
+                remaining += self._undo()
                 continue
-            move, at, bit, state = option
-            low, mask = (frame.low, frame.mask) if at < 0 else _with(frame.low, frame.mask, at)
+            move, index, bit, state = option
+            low, mask = (frame.low, frame.mask) if index < 0 else _add_to_bitset(frame.low, frame.mask, index)
             used = frame.used | bit
             if self._needs.is_known and self._needs.forbids(move, frame.state, state):
                 continue
@@ -256,23 +256,23 @@ class Search:
             if self._needs.is_known:
                 self._needs.count(move, -1)
             self._placed.append(move)
-            self._lifted.append(at)
-            if at >= 0:
-                self._lines.lift(at)
+            self._lifted.append(index)
+            if index >= 0:
+                self._lines.lift(index)
                 self._turn += move.turn is not None
-                left -= 1
+                remaining -= 1
             frames.append(_Frame(self._options(state, used), state, low, mask, used))
-        return Found(self._placed, None, None, frames[-1].state, len(self._seen))
+        return SearchResult(self._placed, None, None, frames[-1].state, len(self._seen))
 
     def _options(self, state: State, used: int) -> Iterator[tuple[Move, int, int, State]]:
         """Yields each move that may be next, with its index (-1 if its outcome is unknown), its bit for the
         set ``used`` (0 if its outcome is known), and the state after it."""
-        found, first = self._lines.candidates()
+        indexes, first = self._lines.candidates()
         moves = self._lines.moves
         illegal = []
         choices = []
-        for at in found:
-            move = moves[at]
+        for index in indexes:
+            move = moves[index]
             if move.turn is not None and move.turn != self._turn:
                 continue
             states = move.step(state)
@@ -283,21 +283,21 @@ class Search:
             ):
                 # This move never changes the state, or is marked ``at_once``, so place it without trying
                 # alternatives.
-                yield move, at, 0, states[0]
+                yield move, index, 0, states[0]
                 return
             else:
-                choices.append((move, at, states))
+                choices.append((move, index, states))
         before = 0 if first is None else first.end or 0
-        is_hurried = bool(illegal) and self._hurries(state)
-        if is_hurried:
-            yield from self._unknown(illegal, used, before, state)
-        for move, at, states in choices:
+        unknown_first = bool(illegal) and self._hurries(state)
+        if unknown_first:
+            yield from self._unknown_options(illegal, used, before, state)
+        for move, index, states in choices:
             for after in states:
-                yield move, at, 0, after
-        if not is_hurried:
-            yield from self._unknown(illegal, used, before, state)
+                yield move, index, 0, after
+        if not unknown_first:
+            yield from self._unknown_options(illegal, used, before, state)
 
-    def _unknown(
+    def _unknown_options(
         self, illegal: Sequence[Move], used: int, before: int, state: State
     ) -> Iterator[tuple[Move, int, int, State]]:
         for move, bit in self._unknowns.choices(illegal, used, before):
@@ -331,39 +331,39 @@ class Search:
         move = self._placed.pop()
         if self._needs.is_known:
             self._needs.count(move, 1)
-        at = self._lifted.pop()
-        if at < 0:
+        index = self._lifted.pop()
+        if index < 0:
             return 0
-        self._lines.put_back(at)
+        self._lines.put_back(index)
         self._turn -= move.turn is not None
         return 1
 
-    def _note(self, state: State, left: int) -> None:
+    def _update_best(self, state: State, remaining: int) -> None:
         """Records the current order if it is the longest so far."""
-        if left < self._best_left:
-            self._best_left = left
-            self._best = Found(list(self._placed), self._lines.candidates()[1], None, state, 0)
+        if remaining < self._best_left:
+            self._best_left = remaining
+            self._best = SearchResult(list(self._placed), self._lines.candidates()[1], None, state, 0)
 
-    def _bound(self) -> str | None:
+    def _exceeded_limit(self) -> str | None:
         if self._bytes > self._memory_bytes:
             return "the memory bound was reached"
         return "the time bound was reached" if self._is_over() else None
 
-    def _found(self, reason: str | None) -> Found:
+    def _best_result(self, reason: str | None) -> SearchResult:
         return self._best._replace(undecided=reason, configurations=len(self._seen))
 
 
-def _with(low: int, mask: int, at: int) -> tuple[int, int]:
+def _add_to_bitset(low: int, mask: int, index: int) -> tuple[int, int]:
     """Adds a move's index to a set stored as (``low``, ``mask``). The set has all indexes below ``low``, and
     ``low + i`` for each bit i of ``mask``."""
-    mask |= 1 << (at - low)
+    mask |= 1 << (index - low)
     if mask & 1:
         ones = (~mask & (mask + 1)).bit_length() - 1
         return low + ones, mask >> ones
     return low, mask
 
 
-def search(problem: Problem, seconds: float, memory_mb: float) -> Found:
+def search(problem: Problem, seconds: float, memory_mb: float) -> SearchResult:
     """Searches for a linearization, within limits of time and memory."""
     until = monotonic() + seconds
     return Search(problem, lambda: monotonic() > until, int(memory_mb * (1 << 20))).run()

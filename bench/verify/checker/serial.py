@@ -45,20 +45,20 @@ def _bounds(call: Access) -> Iterator[tuple[_Point, _Point | None]]:
         yield (key, version, 1), (key, version, 2)
 
 
-def disorder(calls: Sequence[Access]) -> str | None:
+def find_serial_violation(calls: Sequence[Access]) -> str | None:
     """Says why no serial order explains the calls; None if one does."""
     writers: dict[tuple[str, int], Access] = {}
     orders: defaultdict[str | None, set[_Point]] = defaultdict(set)
     graph: TopologicalSorter[int | _Point] = TopologicalSorter()
-    for at, call in enumerate(calls):
+    for index, call in enumerate(calls):
         for written in call.writes.items():
             if (other := writers.setdefault(written, call)) is not call:
                 return f"two calls wrote the same version of {written[0]}: {other}; {call}"
         for after, before in _bounds(call):
-            graph.add(at, after)
+            graph.add(index, after)
             orders[after[0]].add(after)
             if before is not None:
-                graph.add(before, at)
+                graph.add(before, index)
                 orders[before[0]].add(before)
     for points in orders.values():
         for earlier, later in pairwise(sorted(points)):

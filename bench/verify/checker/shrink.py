@@ -10,10 +10,10 @@ from collections.abc import Callable
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.objects import Part, is_placed
-from quorate.bench.verify.checker.search import Found
+from quorate.bench.verify.checker.search import SearchResult
 
 
-def cut(part: Part, line: int) -> Part:
+def truncate_part(part: Part, line: int) -> Part:
     """Returns the part as it was known at a line of the history. Calls that were still open there have an
     unknown outcome."""
     calls = []
@@ -22,12 +22,12 @@ def cut(part: Part, line: int) -> Part:
             continue
         if call.is_unknown or (call.end_line or 0) <= line:
             calls.append(call)
-        elif is_placed(short := opened(call)):
-            calls.append(short)
+        elif is_placed(open_call := without_outcome(call)):
+            calls.append(open_call)
     return part._replace(calls=calls)
 
 
-def opened(call: Call) -> Call:
+def without_outcome(call: Call) -> Call:
     """Returns a copy of the call as it was before it ended, without its outcome."""
     return Call(
         call.process,
@@ -42,7 +42,7 @@ def opened(call: Call) -> Call:
     )
 
 
-def first_wrong(part: Part, judge: Callable[[Part], Found]) -> tuple[Call, Found] | None:
+def find_first_wrong(part: Part, judge: Callable[[Part], SearchResult]) -> tuple[Call, SearchResult] | None:
     """Returns the first call whose result makes the part non-linearizable, and the search result for the
     history before that result.
 
@@ -50,16 +50,16 @@ def first_wrong(part: Part, judge: Callable[[Part], Found]) -> tuple[Call, Found
     """
     ended = sorted((call for call in part.calls if not call.is_unknown), key=lambda call: call.end_line or 0)
     low, high = 0, len(ended) - 1
-    order: Found | None = None
+    order: SearchResult | None = None
     while low < high:
         middle = (low + high) // 2
-        found = judge(cut(part, ended[middle].end_line or 0))
-        if found.undecided is not None:
+        result = judge(truncate_part(part, ended[middle].end_line or 0))
+        if result.undecided is not None:
             return None
-        if found.blocked is None:
-            low, order = middle + 1, found
+        if result.blocked is None:
+            low, order = middle + 1, result
         else:
             high = middle
     if order is None:
-        order = judge(cut(part, (ended[low].end_line or 0) - 1))
+        order = judge(truncate_part(part, (ended[low].end_line or 0) - 1))
     return (ended[low], order) if order.undecided is None else None

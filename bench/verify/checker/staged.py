@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call, to_plain
-from quorate.bench.verify.checker.moves import Effect, Model, Move, State, freeze, number
+from quorate.bench.verify.checker.moves import Effect, Model, Move, State, freeze, require_int
 from quorate.bench.verify.checker.plain import ANY, REFUSED
 
 _ENDED: Final = 3
@@ -34,12 +34,12 @@ class StagedModel(Model):
     def __init__(self) -> None:
         self.initial: State = (json.dumps(self.EMPTY), frozenset())
 
-    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+    def execute(self, state: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
         """Applies one stage of the call to the object's fields. Returns the expected result, ANY or
         REFUSED."""
         raise NotImplementedError
 
-    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+    def abandon(self, state: SimpleNamespace, call: Call, is_lost: bool) -> None:
         """Updates the object's fields when a call of unknown outcome is withdrawn, or loses its session."""
         raise NotImplementedError
 
@@ -51,7 +51,9 @@ class StagedModel(Model):
         ]
 
     def effect(self, call: Call) -> Effect:
-        return Effect(lambda state: tuple(dict.fromkeys(self._after(state, call))), lazy=False, alike=False)
+        return Effect(
+            lambda state: tuple(dict.fromkeys(self._next_states(state, call))), lazy=False, alike=False
+        )
 
     def _stages(self, call: Call) -> int:
         return 1 + (call.op in self.WAITS)
@@ -59,41 +61,45 @@ class StagedModel(Model):
     def _may_abandon(self, call: Call) -> bool:
         return call.is_unknown and call.op in self.HOLDS
 
-    def _after(self, state: State, call: Call) -> Iterator[State]:
+    def _next_states(self, state: State, call: Call) -> Iterator[State]:
         stage, stages = dict(state[1]).get(call.line, 0), self._stages(call)
         others = state[1] - {(call.line, stage)}
         if stage < stages:
-            it, arrives = SimpleNamespace(**json.loads(state[0])), stage + 1 < stages
-            result = self.execute(it, call, to_plain(call.args), arrives)
-            if result is not REFUSED and (call.is_unknown or _agrees(result, call.result)):
-                goes_on = arrives or self._may_abandon(call)
-                yield json.dumps(vars(it)), (others | {(call.line, stage + 1)} if goes_on else others)
+            draft, arrives = SimpleNamespace(**json.loads(state[0])), stage + 1 < stages
+            result = self.execute(draft, call, to_plain(call.args), arrives)
+            if result is not REFUSED and (call.is_unknown or _matches_expected(result, call.result)):
+                continues = arrives or self._may_abandon(call)
+                yield json.dumps(vars(draft)), (others | {(call.line, stage + 1)} if continues else others)
         if stage != _ENDED and self._may_abandon(call):
             for is_lost in (False, True):
-                it = SimpleNamespace(**json.loads(state[0]))
-                self.abandon(it, call, is_lost)
-                if (fields := json.dumps(vars(it))) != state[0]:
+                draft = SimpleNamespace(**json.loads(state[0]))
+                self.abandon(draft, call, is_lost)
+                if (fields := json.dumps(vars(draft))) != state[0]:
                     yield fields, others | {(call.line, _ENDED)}
 
 
-def _agrees(right: Any, result: Any) -> bool:
+def _matches_expected(expected: Any, result: Any) -> bool:
     """Returns whether the recorded result matches the expected one. Recorded objects may have extra
     fields."""
-    if isinstance(right, dict) and isinstance(result, dict):
-        return all(name in result and _agrees(value, result[name]) for name, value in right.items())
-    if isinstance(right, list) and isinstance(result, list):
-        return len(right) == len(result) and all(map(_agrees, right, result))
-    return right is ANY or freeze(right) == freeze(result)
+    if isinstance(expected, dict) and isinstance(result, dict):
+        return all(
+            name in result and _matches_expected(value, result[name]) for name, value in expected.items()
+        )
+    if isinstance(expected, list) and isinstance(result, list):
+        return len(expected) == len(result) and all(map(_matches_expected, expected, result))
+    return expected is ANY or freeze(expected) == freeze(result)
 
 
 def token_of(call: Call) -> int:
     """The token that a call returned. If it returned none, a negative number that no other call has."""
     if call.is_unknown or call.result is None:
         return -call.line
-    return number(call, call.result.get("token") if isinstance(call.result, dict) else call.result, "a token")
+    return require_int(
+        call, call.result.get("token") if isinstance(call.result, dict) else call.result, "a token"
+    )
 
 
-def shown(token: int) -> Any:
+def expected_token(token: int) -> Any:
     """Returns the value that a query must report for a result of :func:`token_of`: the token itself, or ANY
     if it is unknown."""
     return token if token > 0 else ANY

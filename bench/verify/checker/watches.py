@@ -28,40 +28,42 @@ from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.events import (
-    CONTENTS,
+    CONTENT_EVENTS,
     LISTED,
-    LOSSES,
     PROGRESS,
+    REMOVAL_EVENTS,
     Change,
     Event,
     change_of,
     event_of,
 )
-from quorate.bench.verify.checker.makers import Conflict, conflict
-from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, number
-from quorate.bench.verify.checker.objects import Finding, place
+from quorate.bench.verify.checker.makers import Conflict, find_conflict
+from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, require_int
+from quorate.bench.verify.checker.objects import Finding, call_position
 
 WATCHED: Final = ("map", "set", "register")
-KEYED: Final = {*CONTENTS, *LOSSES}
+KEYED: Final = {*CONTENT_EVENTS, *REMOVAL_EVENTS}
 """Kinds of events of one key."""
 
 
-_At = tuple[int, int, str]
+_EventKey = tuple[int, int, str]
 """The partition, revision and key that identify an event."""
 
 
 class _Watch:
     """The events of one watch."""
 
-    def __init__(self, name: str, opened: Call) -> None:
+    def __init__(self, name: str, open_call: Call) -> None:
         self.name: Final = name
-        self.of: Final = str(opened.args[0])
-        self.object: Final = opened.name
-        self.opened: Final = opened
-        self.after: Final[int | None] = number(opened, opened.args[1], "after") if opened.args[1:] else None
-        self.key: Final = freeze(opened.extra["key"]) if "key" in opened.extra else None
+        self.object_kind: Final = str(open_call.args[0])
+        self.object: Final = open_call.name
+        self.opened: Final = open_call
+        self.after: Final[int | None] = (
+            require_int(open_call, open_call.args[1], "after") if open_call.args[1:] else None
+        )
+        self.key: Final = freeze(open_call.extra["key"]) if "key" in open_call.extra else None
         """The frozen key, if only one is watched."""
-        self.is_pinned: Final = opened.extra.get("pinned") is True
+        self.is_pinned: Final = open_call.extra.get("pinned") is True
         self.delivered: list[Event] = []
         """All delivered events, except those of the initial listing."""
         self.events: list[Event] = []
@@ -72,7 +74,7 @@ class _Watch:
         """For each event that may be missing from the record, how many of ``delivered`` came before it."""
 
     def title(self) -> str:
-        return f"watch {self.name} of {self.of} {self.object}"
+        return f"watch {self.name} of {self.object_kind} {self.object}"
 
 
 class _Violation(Exception):
@@ -85,40 +87,42 @@ class _Violation(Exception):
 
 def check_watches(calls: Sequence[Call]) -> Iterator[Finding]:
     """The verdict on each watch. Raises BadResult."""
-    watches = _watches(calls)
-    for of, name in {(watch.of, watch.object) for watch in watches}:
-        mine = [watch for watch in watches if (watch.of, watch.object) == (of, name)]
-        facts = _Facts(mine, [call for call in calls if call.kind == of and call.name == name])
-        for watch in mine:
+    watches = _collect_watches(calls)
+    for kind, name in {(watch.object_kind, watch.object) for watch in watches}:
+        object_watches = [watch for watch in watches if (watch.object_kind, watch.object) == (kind, name)]
+        facts = _Facts(object_watches, [call for call in calls if call.kind == kind and call.name == name])
+        for watch in object_watches:
             try:
                 facts.check(watch)
-            except _Violation as wrong:
-                yield Finding(watch.title(), len(watch.events), str(wrong), wrong.calls[0], wrong.calls)
+            except _Violation as violation:
+                yield Finding(
+                    watch.title(), len(watch.events), str(violation), violation.calls[0], violation.calls
+                )
             else:
                 yield Finding(watch.title(), len(watch.events))
 
 
-def _watches(calls: Sequence[Call]) -> list[_Watch]:
-    found: dict[str, _Watch] = {}
+def _collect_watches(calls: Sequence[Call]) -> list[_Watch]:
+    watches: dict[str, _Watch] = {}
     for call in calls:
         if call.kind != "watch" or call.outcome == "fail":
             continue
         name = str(call.extra.get("watch", call.process.partition("#")[0]))
         if call.is_unknown:
-            if call.op == "next" and name in found:
-                found[name].losses.append(len(found[name].delivered))
+            if call.op == "next" and name in watches:
+                watches[name].losses.append(len(watches[name].delivered))
         elif call.op == "open":
             if call.args[0] not in WATCHED:
                 raise BadResult(call, f"only these can be watched: {', '.join(WATCHED)}")
-            found.setdefault(name, _Watch(name, call))
-        elif name not in found:
+            watches.setdefault(name, _Watch(name, call))
+        elif name not in watches:
             raise BadResult(call, f"the watch {name!r} was not opened")
         else:
-            _take(found[name], event_of(call))
-    return list(found.values())
+            _record_event(watches[name], event_of(call))
+    return list(watches.values())
 
 
-def _take(watch: _Watch, event: Event) -> None:
+def _record_event(watch: _Watch, event: Event) -> None:
     if event.kind == LISTED:
         return
     watch.reached[event.partition] = max(watch.reached.get(event.partition, 0), event.revision)
@@ -134,7 +138,7 @@ class _Facts:
         self.partitions: Final[dict[str, int]] = {}
         self.deliveries: Final[dict[tuple[int, int, str], Event]] = {}
         """By partition, revision and key, the event as first delivered."""
-        self._known: Final[dict[int, int]] = {}
+        self._first_delivery_lines: Final[dict[int, int]] = {}
         """For each event in ``deliveries``, keyed by the line of its call: the earliest line at which any
         watch received the event."""
         for watch in watches:
@@ -142,8 +146,8 @@ class _Facts:
                 first = self.deliveries.setdefault((event.partition, *event.place), event)
                 self.partitions.setdefault(event.key, event.partition)
                 line, end = first.call.line, event.call.end_line or 0
-                self._known[line] = min(self._known.get(line, end), end)
-        self._only: Final = _only_partition(watches)
+                self._first_delivery_lines[line] = min(self._first_delivery_lines.get(line, end), end)
+        self._single_partition: Final = _only_partition(watches)
         self.changes: Final[dict[str, list[Change]]] = {}
         self.placed: Final[dict[tuple[int, str], Change]] = {}
         unplaced: dict[str, list[Change]] = {}
@@ -151,9 +155,9 @@ class _Facts:
             if change is None:
                 continue
             self.changes.setdefault(change.key, []).append(change)
-            at = place(change.call)
-            if at is not None:
-                self.placed[at, change.key] = change
+            position = call_position(change.call)
+            if position is not None:
+                self.placed[position, change.key] = change
             else:
                 unplaced.setdefault(change.key, []).append(change)
         self._unplaced: Final = unplaced
@@ -163,13 +167,13 @@ class _Facts:
         """The conflicts among the events of each partition."""
         partitions: dict[int, list[Event]] = {}
         for event in self.deliveries.values():
-            if event.kind in CONTENTS:
+            if event.kind in CONTENT_EVENTS:
                 partitions.setdefault(event.partition, []).append(event)
         for events in partitions.values():
             events.sort(key=lambda event: event.revision)
-            found = conflict(events, self._known, self.placed, self._unplaced)
-            if found is not None:
-                yield found
+            first_conflict = find_conflict(events, self._first_delivery_lines, self.placed, self._unplaced)
+            if first_conflict is not None:
+                yield first_conflict
 
     def check(self, watch: _Watch) -> None:
         """Checks one watch against the known facts. Raises _Violation."""
@@ -178,18 +182,18 @@ class _Facts:
         for event in watch.delivered:
             before = last.get(event.partition)
             if event.kind != PROGRESS:
-                self._check_place(watch, event, before, seen)
+                self._check_order(watch, event, before, seen)
                 self._check_content(event)
                 seen.add((event.partition, *event.place))
             if before is None or event.revision >= before.revision:
                 last[event.partition] = event
         self._check_gaps(watch, seen)
-        mine = {event.call.line for event in watch.events}
-        for found in self._conflicts:
-            if found.calls[0].line in mine:
-                raise _Violation(found.reason, *found.calls)
+        event_lines = {event.call.line for event in watch.events}
+        for known_conflict in self._conflicts:
+            if known_conflict.calls[0].line in event_lines:
+                raise _Violation(known_conflict.reason, *known_conflict.calls)
 
-    def _check_place(
+    def _check_order(
         self, watch: _Watch, event: Event, before: Event | None, seen: set[tuple[int, int, str]]
     ) -> None:
         """Checks that an event is no duplicate, and comes after the watch's beginning and the event
@@ -210,27 +214,27 @@ class _Facts:
         other = self.deliveries[event.partition, *event.place]
         if (other.kind, other.value) != (event.kind, event.value):
             raise _Violation(f"got {event}, but another watch got {other}", event.call, other.call)
-        if event.kind in LOSSES and not self._was_there(event):
+        if event.kind in REMOVAL_EVENTS and not self._may_have_existed(event):
             raise _Violation(f"got {event}, but the key was not there", event.call)
-        if event.kind not in CONTENTS:
+        if event.kind not in CONTENT_EVENTS:
             return
         change = self.placed.get(event.place)
         if change is not None:
-            if not change.may_be(event.value):
+            if not change.can_write(event.value):
                 raise _Violation(f"got {event}, but {change.call!r} caused it", event.call, change.call)
-            found = [change]
+            causes = [change]
         else:
-            found = [one for one in self._unplaced.get(event.key, ()) if one.may_be(event.value)]
-            if not found:
+            causes = [one for one in self._unplaced.get(event.key, ()) if one.can_write(event.value)]
+            if not causes:
                 raise _Violation(f"got {event}, which was never written", event.call)
-        if all(one.call.line > (event.call.end_line or 0) for one in found):
-            raise _Violation(f"got {event} before it was written", event.call, found[0].call)
+        if all(one.call.line > (event.call.end_line or 0) for one in causes):
+            raise _Violation(f"got {event} before it was written", event.call, causes[0].call)
 
-    def _was_there(self, event: Event) -> bool:
+    def _may_have_existed(self, event: Event) -> bool:
         """Whether the key may have been present before this event removed it."""
         for change in self.changes.get(event.key, ()):
-            at = place(change.call)
-            is_before = at < event.revision if at is not None else True
+            position = call_position(change.call)
+            is_before = position < event.revision if position is not None else True
             if change.value != ABSENT and is_before and change.call.line < (event.call.end_line or 0):
                 return True
         return False
@@ -240,25 +244,25 @@ class _Facts:
         first: dict[int, int] = {}
         for event in watch.events:
             first.setdefault(event.partition, event.revision)
-        missing: dict[_At, Call] = {}
+        missing: dict[_EventKey, Call] = {}
 
-        def demand(at: _At, call: Call, low: int) -> None:
-            partition, revision, key = at
+        def require_event(event_key: _EventKey, call: Call, low: int) -> None:
+            partition, revision, key = event_key
             is_watched = watch.key in (None, key) and low <= revision <= watch.reached.get(partition, 0)
-            if is_watched and at not in seen:
-                missing.setdefault(at, call)
+            if is_watched and event_key not in seen:
+                missing.setdefault(event_key, call)
 
-        for at, event in self.deliveries.items():
-            low = first.get(at[0], 1 << 62) if watch.after is None else watch.after + 1
-            demand(at, event.call, low)
-        opened = watch.opened.end_line or 0
+        for delivered_key, event in self.deliveries.items():
+            low = first.get(delivered_key[0], 1 << 62) if watch.after is None else watch.after + 1
+            require_event(delivered_key, event.call, low)
+        open_line = watch.opened.end_line or 0
         for (revision, key), change in self.placed.items():
-            partition = self.partitions.get(key, self._only)
+            partition = self.partitions.get(key, self._single_partition)
             if partition is not None and change.call.result is not False:
                 low = first.get(partition, 1 << 62) if watch.after is None else watch.after + 1
-                low = 0 if change.call.line > opened and watch.after is None else low
-                demand((partition, revision, key), change.call, low)
-        gap = _gap(watch, missing)
+                low = 0 if change.call.line > open_line and watch.after is None else low
+                require_event((partition, revision, key), change.call, low)
+        gap = _find_gap(watch, missing)
         if gap is None:
             return
         partition, revision, key = gap
@@ -270,18 +274,22 @@ class _Facts:
 def _only_partition(watches: Sequence[_Watch]) -> int | None:
     """The only partition, if the object is known to have one: a watch says that it is pinned, or no event
     names a partition."""
-    found = {event.partition for watch in watches for event in watch.delivered}
-    is_one = any(watch.is_pinned for watch in watches) or not any(
+    partitions = {event.partition for watch in watches for event in watch.delivered}
+    is_single = any(watch.is_pinned for watch in watches) or not any(
         "partition" in event.call.result for watch in watches for event in watch.delivered
     )
-    return found.pop() if is_one and len(found) == 1 else None
+    return partitions.pop() if is_single and len(partitions) == 1 else None
 
 
-def _gap(watch: _Watch, missing: Iterable[_At]) -> _At | None:
+def _find_gap(watch: _Watch, missing: Iterable[_EventKey]) -> _EventKey | None:
     """Returns the first missing event that has no excuse, or None. Each ``next`` of unknown outcome excuses
     one missing event between the events delivered before and after that call. If several qualify, it excuses
     the one that must come first."""
-    waiting = sorted((*_between(watch, at), at) for at in missing) if watch.losses else []
+    waiting = (
+        sorted((*_delivery_bounds(watch, event_key), event_key) for event_key in missing)
+        if watch.losses
+        else []
+    )
     if not waiting:
         return next(iter(missing), None)
     for loss in watch.losses:
@@ -291,16 +299,16 @@ def _gap(watch: _Watch, missing: Iterable[_At]) -> _At | None:
     return waiting[0][2] if waiting else None
 
 
-def _between(watch: _Watch, at: _At) -> tuple[int, int]:
+def _delivery_bounds(watch: _Watch, event_key: _EventKey) -> tuple[int, int]:
     """Returns the minimum and the maximum number of delivered events that can precede a missing event."""
-    partition, revision, _ = at
+    partition, revision, _ = event_key
     least, most = 0, len(watch.delivered)
-    for passed, event in enumerate(watch.delivered):
+    for index, event in enumerate(watch.delivered):
         if event.partition != partition:
             continue
         is_progress = event.kind == PROGRESS
         if event.revision < revision and not is_progress:
-            least = passed + 1
+            least = index + 1
         if event.revision > revision or (is_progress and event.revision == revision):
-            most = min(most, passed)
+            most = min(most, index)
     return least, most

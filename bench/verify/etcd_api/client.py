@@ -54,14 +54,14 @@ class EtcdConnection:
         self._streams: Final[WeakValueDictionary[int, Stream]] = WeakValueDictionary()
         self._seconds: Final = seconds
         self._http.initiate_connection()
-        self._push()
+        self._flush()
 
-    def widen(self) -> None:
+    def widen_window(self) -> None:
         """Enlarges the HTTP/2 flow-control windows, so that the server need not wait for this client. gRPC's
         own clients do this on a fast link."""
         self._http.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: _WIDE_WINDOW_BYTES})
         self._http.increment_flow_control_window(_WIDE_WINDOW_BYTES)
-        self._push()
+        self._flush()
 
     def __enter__(self) -> Self:
         return self
@@ -71,7 +71,7 @@ class EtcdConnection:
     ) -> None:
         self._socket.close()
 
-    def _push(self) -> None:
+    def _flush(self) -> None:
         """Sends all pending data. Reads while the socket is not writable, since the server may be blocked
         until this client reads."""
         while unsent := memoryview(self._http.data_to_send()):
@@ -100,8 +100,8 @@ class EtcdConnection:
                 *(metadata or {}).items(),
             ],
         )
-        begun = self._streams[stream] = Stream(self, stream)
-        return begun
+        call = self._streams[stream] = Stream(self, stream)
+        return call
 
     def call(self, path: str, message: bytes) -> Answer:
         """Makes a call with one message each way."""
@@ -122,7 +122,7 @@ class EtcdConnection:
             if part or not rest:
                 self._http.send_data(stream, bytes(part), end_stream=is_end and not rest)
                 is_end = is_end and bool(rest)
-                self._push()
+                self._flush()
             else:
                 self.receive()
 
@@ -134,7 +134,7 @@ class EtcdConnection:
         """Waits for the next HTTP/2 events, and passes each to its own stream. Raises TimeoutError, or
         ConnectionError if the server has closed the connection."""
         self._read()
-        self._push()
+        self._flush()
 
     def _read(self) -> None:
         data = self._socket.recv(_READ_BYTES)
@@ -170,7 +170,7 @@ class Stream:
         """Tells the server that no more messages follow."""
         self._connection.send(self._number, b"", is_end=True)
 
-    def arrived(self) -> Iterator[bytes]:
+    def drain_messages(self) -> Iterator[bytes]:
         """Takes the messages that have arrived, without waiting for others."""
         data = self._data
         while len(data) >= 5 and len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
@@ -184,7 +184,7 @@ class Stream:
         """The messages of the server, until the call ends. Whenever none comes for ``silent_s`` seconds,
         ``when_silent`` is called."""
         while True:
-            yield from self.arrived()
+            yield from self.drain_messages()
             if self.has_ended:
                 return
             while when_silent is not None and self._connection.is_silent(silent_s):

@@ -18,7 +18,7 @@ DIALOGUE: Final = "Dialogue"
 """A special request name that stands for several watches on one stream; see :func:`dialogue`."""
 SETTLE_S: Final = 0.05
 """After this many seconds without a response, a watch sends a progress request."""
-WATCH_EACH: Final = 25
+REQUESTS_PER_WATCH: Final = 25
 """The number of random requests between two watches."""
 _UNDEFINED: Final = ("cluster_id", "member_id", "raft_term")
 """Fields of headers that differ between clusters."""
@@ -33,26 +33,30 @@ class Difference(NamedTuple):
     got: Any
 
 
-def plain(message: Any) -> Any:
+def strip_undefined(message: Any) -> Any:
     """Returns an answer without its empty fields and the header fields that differ between clusters."""
     if isinstance(message, dict):
-        return {name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value}
-    return [plain(one) for one in message] if isinstance(message, list) else message
+        return {
+            name: strip_undefined(value)
+            for name, value in message.items()
+            if name not in _UNDEFINED and value
+        }
+    return [strip_undefined(one) for one in message] if isinstance(message, list) else message
 
 
-def narrowed(expected: Any, got: Any) -> tuple[str, Any, Any]:
+def narrow_difference(expected: Any, actual: Any) -> tuple[str, Any, Any]:
     """Finds the smallest nested part that contains all differences between two answers. Returns its path and
     its value in each answer."""
-    places: Iterable[Any] = ()
-    if isinstance(expected, dict) and isinstance(got, dict) and expected.keys() == got.keys():
-        places = expected
-    elif isinstance(expected, list) and isinstance(got, list) and len(expected) == len(got):
-        places = range(len(expected))
-    differing = [place for place in places if expected[place] != got[place]]
+    keys: Iterable[Any] = ()
+    if isinstance(expected, dict) and isinstance(actual, dict) and expected.keys() == actual.keys():
+        keys = expected
+    elif isinstance(expected, list) and isinstance(actual, list) and len(expected) == len(actual):
+        keys = range(len(expected))
+    differing = [key for key in keys if expected[key] != actual[key]]
     if len(differing) != 1:
-        return "", expected, got
-    path, expected, got = narrowed(expected[differing[0]], got[differing[0]])
-    return f"[{differing[0]!r}]{path}", expected, got
+        return "", expected, actual
+    path, expected, actual = narrow_difference(expected[differing[0]], actual[differing[0]])
+    return f"[{differing[0]!r}]{path}", expected, actual
 
 
 def ask(server: EtcdConnection, request: Request) -> Any:
@@ -66,7 +70,7 @@ def ask(server: EtcdConnection, request: Request) -> Any:
         answer.update(TTL=answer["TTL"] > 0, keys=sorted(answer["keys"]))
     if request.name == "LeaseLeases":
         answer["leases"] = sorted(lease["ID"] for lease in answer["leases"])
-    return plain(answer)
+    return strip_undefined(answer)
 
 
 def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
@@ -82,7 +86,7 @@ def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
             return [events, "canceled", answer["compact_revision"], answer["cancel_reason"]]
         if answer["watch_id"] == -1 and answer["header"]["revision"] >= revision:
             return [events, "complete"]
-        events += [plain(event) for event in answer["events"]]
+        events += [strip_undefined(event) for event in answer["events"]]
     return [events, "ended", stream.status, stream.text]
 
 
@@ -97,18 +101,18 @@ def converse(server: EtcdConnection, steps: Iterable[tuple[Fields, int]]) -> Any
             stream.send(encode("WatchRequest", last))
 
     answers = stream.messages(SETTLE_S, ask_again)
-    found: list[Any] = []
+    responses: list[Any] = []
     for request, count in steps:
         last = request
         stream.send(encode("WatchRequest", request))
-        told = (plain(fields_of("WatchResponse", answer)) for answer in answers)
+        incoming = (strip_undefined(fields_of("WatchResponse", answer)) for answer in answers)
         if "progress_request" not in request:  # A slow server also answers the repeated requests.
-            told = (one for one in told if one.get("watch_id") != -1 or one.get("canceled"))
-        found += islice(told, count)
-    return found
+            incoming = (one for one in incoming if one.get("watch_id") != -1 or one.get("canceled"))
+        responses += islice(incoming, count)
+    return responses
 
 
-class Exchanged(NamedTuple):
+class Exchange(NamedTuple):
     """A request and its answer."""
 
     request: Request
@@ -124,12 +128,12 @@ def answer_of(server: EtcdConnection, request: Request, revision: int) -> Any:
     return converse(server, dialogue(revision)) if request.name == DIALOGUE else ask(server, request)
 
 
-def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exchanged]:
+def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exchange]:
     """Sends a new server all corner cases, and then ``count`` random requests."""
     requests = Requests(seed)
     oldest = 1
 
-    def send(request: Request) -> Exchanged:
+    def send(request: Request) -> Exchange:
         nonlocal oldest
         revision = requests.revision
         answer = answer_of(server, request, revision)
@@ -137,19 +141,19 @@ def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exch
             requests.revision = answer.get("header", {}).get("revision", revision)
             if request.name == "Compaction":
                 oldest = request.message["revision"]
-        return Exchanged(request, revision, answer)
+        return Exchange(request, revision, answer)
 
     yield from map(send, cases())
     yield send(Request(WATCH, DIALOGUE, {}))
     for number in range(count):
         yield send(requests.next())
-        if number % WATCH_EACH == WATCH_EACH - 1:
+        if number % REQUESTS_PER_WATCH == REQUESTS_PER_WATCH - 1:
             yield send(Request(WATCH, "Watch", requests.watch(oldest)))
 
 
-def compare(seen: Iterable[Exchanged], got: EtcdConnection) -> Iterator[Difference]:
+def compare(exchanges: Iterable[Exchange], server: EtcdConnection) -> Iterator[Difference]:
     """Replays the requests of a recorded conversation against another new server. Yields the differences."""
-    for number, (request, revision, expected) in enumerate(seen):
-        answer = answer_of(got, request, revision)
+    for number, (request, revision, expected) in enumerate(exchanges):
+        answer = answer_of(server, request, revision)
         if answer != expected:
             yield Difference(number, request, expected, answer)

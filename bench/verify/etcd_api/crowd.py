@@ -28,11 +28,11 @@ def watches_of_one_stream(scene: Scene) -> Observations:
     watches.add(*({"key": scene.key(number)} for number in range(count)), scene.all, scene.all)
     for _ in range(puts):
         last = scene.do("Put", key=scene.key(scene.random.randrange(count)), value=scene.value(size))
-    watches.reach(last.header.revision, [count + 2], _SILENCE_S)
+    watches.wait_for_revision(last.header.revision, [count + 2], _SILENCE_S)
     watches.cancel(count + 2)
-    watches.reach(last.header.revision + 1, [count + 2], _SILENCE_S)
-    yield "all get the last change", watches.reach(scene.fill(count), seconds=_SILENCE_S)
-    yield "events", watches.seen()
+    watches.wait_for_revision(last.header.revision + 1, [count + 2], _SILENCE_S)
+    yield "all get the last change", watches.wait_for_revision(scene.fill(count), seconds=_SILENCE_S)
+    yield "events", watches.summarize()
 
 
 def watches_that_catch_up(scene: Scene) -> Observations:
@@ -46,8 +46,8 @@ def watches_that_catch_up(scene: Scene) -> Observations:
             watches.add({**scene.all, "start_revision": scene.random.choice(revisions), "prev_kv": previous})
         last = scene.fill(3)
     for number, watches in enumerate(streams):
-        watches.reach(last, seconds=_SILENCE_S)
-        yield f"stream {number}", watches.seen()
+        watches.wait_for_revision(last, seconds=_SILENCE_S)
+        yield f"stream {number}", watches.summarize()
 
 
 def watcher_that_pauses(scene: Scene) -> Observations:
@@ -55,14 +55,14 @@ def watcher_that_pauses(scene: Scene) -> Observations:
     misses no event."""
     count, size = scene.pick("keys and bytes", (12, 100_000), (3000, 1000), (120, 100_000))
     with EtcdConnection(scene.address, PATIENCE_S) as client:
-        paused, reading = Watches(scene.beside(client)), Watches(scene)
+        paused, reading = Watches(scene.with_connection(client)), Watches(scene)
         paused.add(scene.all, {"key": scene.key(count - 1)})
         reading.add({"key": scene.key(count - 1)})
         last = scene.fill(count, size)
-        reading.reach(last, seconds=_SILENCE_S)
-        yield "another client", reading.seen()
-        paused.reach(last, seconds=_SILENCE_S)
-        yield "after the pause", paused.seen()
+        reading.wait_for_revision(last, seconds=_SILENCE_S)
+        yield "another client", reading.summarize()
+        paused.wait_for_revision(last, seconds=_SILENCE_S)
+        yield "after the pause", paused.summarize()
 
 
 def watches_of_other_keys(scene: Scene) -> Observations:
@@ -74,8 +74,8 @@ def watches_of_other_keys(scene: Scene) -> Observations:
     ranges = [scene.keys(first, first + random.randint(1, 60)) for first in firsts]
     yield "created", watches.add(*({"key": scene.key(number)} for number in range(count)), *ranges)
     scene.fill(count)
-    watches.reach(scene.do("DeleteRange", **scene.all).header.revision, seconds=_SILENCE_S)
-    yield "events", watches.seen()
+    watches.wait_for_revision(scene.do("DeleteRange", **scene.all).header.revision, seconds=_SILENCE_S)
+    yield "events", watches.summarize()
 
 
 def calls_at_once(scene: Scene) -> Observations:
@@ -87,7 +87,7 @@ def calls_at_once(scene: Scene) -> Observations:
     yield "values", digest([[entry.value for entry in get.answer().kvs] for get in gets])
     key = scene.key(count)
     claims = [scene.begin("Txn", compare=[{"key": key}], success=[step("put", key=key)]) for _ in range(20)]
-    yield "one claim wins", _tally(claim.answer().succeeded for claim in claims)
+    yield "one claim wins", _tally(claim.answer().on_success for claim in claims)
     removals = [scene.begin("DeleteRange", **scene.all) for _ in range(10)]
     yield "one removal gets all", _tally(scene.outcome(removal) for removal in removals)
 
@@ -122,7 +122,7 @@ def renewals_at_once(scene: Scene) -> Observations:
     for lease in revoked:
         scene.do("LeaseRevoke", ID=lease)
     yield "some are revoked", digest(stream.renew(list(ttls)[:30], is_end=True))
-    yield "end of the stream", stream.ending()
+    yield "end of the stream", stream.wait_for_end()
 
 
 def waiters_of_one_lock(scene: Scene) -> Observations:
@@ -139,7 +139,7 @@ def waiters_of_one_lock(scene: Scene) -> Observations:
             waiting.remove(call)
             scene.do("Unlock", key=call.answer().key)
     yield "holders at a time", _tally(holders)
-    yield "afterwards", scene.see("Range", **scene.all)
+    yield "afterwards", scene.observe("Range", **scene.all)
 
 
 def compactions_beside_reads(scene: Scene) -> Observations:
@@ -173,9 +173,9 @@ def compactions_beside_watches(scene: Scene) -> Observations:
     for number in range(10):
         scene.do("Compact", revision=scene.do("Put", key=scene.key(number)).header.revision)
     last = scene.do("Txn", success=[step("put", key=scene.key(number)) for number in (0, count)])
-    watches.reach(last.header.revision, seconds=_SILENCE_S)
+    watches.wait_for_revision(last.header.revision, seconds=_SILENCE_S)
     for number, name in enumerate(("removed keys", "another key", "both"), 1):
-        yield name, watches.seen([number])
+        yield name, watches.summarize([number])
 
 
 TRIALS: Final = (

@@ -11,13 +11,13 @@ from quorate.primitives.types.etcd.wire import Refusal
 
 _TOO_LARGE: Final = [3, "etcdserver: request is too large"]
 _NO_USER: Final = [3, "etcdserver: user name is empty"]
-_OF_RANGES: Final = [[11, Refusal.FUTURE], [11, Refusal.COMPACTED]]
-_OF_PUTS: Final = [[5, Refusal.LEASE_NOT_FOUND], [3, Refusal.KEY_NOT_FOUND]]
+_RANGE_ERRORS: Final = [[11, Refusal.FUTURE], [11, Refusal.COMPACTED]]
+_PUT_ERRORS: Final = [[5, Refusal.LEASE_NOT_FOUND], [3, Refusal.KEY_NOT_FOUND]]
 _REMOVED_KEYS_KEPT: Final = 240
-_LEASE_KEYS_A_REVISION: Final = 245
+_LEASE_KEYS_PER_REVISION: Final = 245
 
 
-class Known(NamedTuple):
+class KnownDifference(NamedTuple):
     """A documented difference."""
 
     row: str
@@ -31,21 +31,23 @@ class Known(NamedTuple):
 
 
 KNOWN: Final = (
-    Known("a key", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
-    Known(
+    KnownDifference("a key", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
+    KnownDifference(
         "leases with more than 245 keys",
         "large_lease",
         "revisions of the removal",
-        lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_A_REVISION),
+        lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_PER_REVISION),
     ),
-    Known(
+    KnownDifference(
         "watches that begin with the oldest revision",
         "watch_from_compaction",
         "at it",
         lambda one: one.picked["keys"] > _REMOVED_KEYS_KEPT and any(oldest for oldest, _ in one.got["ends"]),
     ),
-    Known("a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True),
-    Known(
+    KnownDifference(
+        "a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True
+    ),
+    KnownDifference(
         "a watch without a valid token",
         "logins",
         "watch without a token",
@@ -54,7 +56,7 @@ KNOWN: Final = (
 )
 
 
-def row_of(mismatch: Mismatch) -> str | None:
+def find_documented_row(mismatch: Mismatch) -> str | None:
     """Returns the row of ``docs/use/etcd.md`` that documents a mismatch, or None."""
     for known in KNOWN:
         if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch):
@@ -62,8 +64,8 @@ def row_of(mismatch: Mismatch) -> str | None:
     return None
 
 
-def row_of_request(name: str, expected: Any, got: Any) -> str | None:
+def row_of_request(name: str, expected: Any, actual: Any) -> str | None:
     """Returns the row of ``docs/use/etcd.md`` that documents why the answers to a random request differ, or
     None."""
-    is_known = name == "Txn" and expected in _OF_RANGES and got in _OF_PUTS
+    is_known = name == "Txn" and expected in _RANGE_ERRORS and actual in _PUT_ERRORS
     return "a transaction with two errors" if is_known else None

@@ -15,7 +15,7 @@ from quorate.shards.frontends.etcd.wire.messages import decode, encode
 _NEEDS_LEADER: Final = {"hasleader": "true"}
 _TTL_S: Final = 7
 """A lease TTL that is shorter than the time for which the trial keeps a majority down."""
-_AT_ONCE_S: Final = 3.0
+_LOCAL_TIMEOUT_S: Final = 3.0
 """The timeout for requests that a member can answer without a leader."""
 
 
@@ -56,7 +56,7 @@ def _keys_at(scene: Scene, address: str) -> Any:
 
 def majority_away(scene: Scene, system: System) -> Observations:
     """The other two members are frozen or killed for longer than leases last, and come back."""
-    way = signal.Signals[scene.pick("signal", "SIGSTOP", "SIGKILL")]
+    stop_signal = signal.Signals[scene.pick("signal", "SIGSTOP", "SIGKILL")]
     others = [address for address in system.addresses if address != scene.address]
     patient, strict, renewals = Watches(scene), Watches(scene, _NEEDS_LEADER), Renewals(scene, _NEEDS_LEADER)
     patient.add(scene.all)
@@ -65,19 +65,19 @@ def majority_away(scene: Scene, system: System) -> Observations:
     # This key does not use the ``kept`` lease, because etcd loses that lease in some runs.
     scene.do("Put", key=scene.key(0))
     before = scene.do("Put", key=scene.key(1), lease=abandoned).header.revision
-    strict.reach(before)
+    strict.wait_for_revision(before)
     yield "renewed before", renewals.renew([kept, abandoned])
 
     for address in others:
-        system.send_signal(address, way)
+        system.send_signal(address, stop_signal)
     try:
-        yield "watch that requires a leader", strict.ending()
+        yield "watch that requires a leader", strict.wait_for_end()
         late = Watches(scene)
         yield from _without_leader(scene, late, before)
         yield "renewals that require a leader", renewals.state()
     finally:
         for address in others:
-            if way == signal.SIGKILL:
+            if stop_signal == signal.SIGKILL:
                 system.restart(address)
             else:
                 system.send_signal(address, signal.SIGCONT)
@@ -91,8 +91,8 @@ def majority_away(scene: Scene, system: System) -> Observations:
     last = _create(scene, 2)
     scene.do("Put", key=scene.key(0))
     for name, watches in (("watch from before", patient), ("watches begun meanwhile", late)):
-        watches.reach(last + 1)
-        yield name, watches.seen()
+        watches.wait_for_revision(last + 1)
+        yield name, watches.summarize()
     system.wait()
     yield "keys at each member", [_keys_at(scene, address) for address in system.addresses]
     yield "/health afterwards", health(scene)
@@ -102,15 +102,15 @@ def majority_away(scene: Scene, system: System) -> Observations:
 def _without_leader(scene: Scene, late: Watches, revision: int) -> Observations:
     read = scene.begin("Range", **scene.all)
     requests = [{**scene.all, "start_revision": start} for start in (0, revision, revision + 1)]
-    yield "new watches are confirmed", late.add(*requests, seconds=_AT_ONCE_S)
+    yield "new watches are confirmed", late.add(*requests, seconds=_LOCAL_TIMEOUT_S)
     refused = Watches(scene, _NEEDS_LEADER)
-    refused.add(scene.all, seconds=_AT_ONCE_S)
+    refused.add(scene.all, seconds=_LOCAL_TIMEOUT_S)
     yield "new watch that requires a leader", refused.state()
     yield "status", _status(scene)
     yield "members", len(scene.do("MemberList").members)
-    yield "serializable read", scene.see("Range", **scene.all, serializable=True)
-    yield "read that requires a leader", scene.see("Range", _NEEDS_LEADER, **scene.all, serializable=True)
-    yield "removal that requires a leader", scene.see("DeleteRange", _NEEDS_LEADER, key=scene.key(9))
+    yield "serializable read", scene.observe("Range", **scene.all, serializable=True)
+    yield "read that requires a leader", scene.observe("Range", _NEEDS_LEADER, **scene.all, serializable=True)
+    yield "removal that requires a leader", scene.observe("DeleteRange", _NEEDS_LEADER, key=scene.key(9))
     yield "/health", health(scene)
     yield "/health of the member", health(scene, "?serializable=true")
     yield "gRPC's health check", grpc_health(scene)
@@ -123,7 +123,9 @@ def leader_killed(scene: Scene, system: System) -> Observations:
     watches = Watches(scene)
     watches.add(scene.all)
     leases = [scene.grant(_TTL_S) for _ in range(scene.pick("leases", 3, 30))]
-    scene.do("Txn", success=[step("put", key=scene.key(at), lease=lease) for at, lease in enumerate(leases)])
+    scene.do(
+        "Txn", success=[step("put", key=scene.key(index), lease=lease) for index, lease in enumerate(leases)]
+    )
     yield "renewed before", Renewals(scene).renew(leases)
     for leader in set(system.leaders()) - {scene.address}:
         system.send_signal(leader, signal.SIGKILL)
@@ -131,7 +133,7 @@ def leader_killed(scene: Scene, system: System) -> Observations:
     late.add(scene.all)
     yield "renewed afterwards", [_renew(scene, lease) for lease in leases]
     last = _create(scene, len(leases))
-    yield "keys", scene.see("Range", **scene.all)
+    yield "keys", scene.observe("Range", **scene.all)
     for name, stream in (("watch from before", watches), ("watch begun meanwhile", late)):
-        stream.reach(last)
-        yield name, stream.seen()
+        stream.wait_for_revision(last)
+        yield name, stream.summarize()

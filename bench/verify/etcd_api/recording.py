@@ -7,7 +7,7 @@ from ast import literal_eval
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.bench.verify.etcd_api.comparing import Exchanged
+from quorate.bench.verify.etcd_api.comparing import Exchange
 from quorate.bench.verify.etcd_api.requests import Request
 from quorate.bench.verify.etcd_api.trials import Result
 
@@ -17,7 +17,7 @@ class Recording(NamedTuple):
     sizes."""
 
     seed: int
-    exchanges: list[Exchanged]
+    exchanges: list[Exchange]
     results: list[Result]
 
 
@@ -33,6 +33,6 @@ def load(path: Path) -> Recording:
     seed, exchanges, results = literal_eval(gzip.decompress(path.read_bytes()).decode())
     return Recording(
         seed,
-        [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
+        [Exchange(Request(*request), revision, answer) for request, revision, answer in exchanges],
         [Result(*result) for result in results],
     )

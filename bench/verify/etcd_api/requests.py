@@ -88,27 +88,27 @@ class Requests:
         """Returns a random revision near the current one, which is usually readable."""
         return max(0, self.revision + self._random.choice((0, 0, 0, -1, -2, -3, -5, -8, -20, -60, 1, 5)))
 
-    def _is(self, share: float) -> bool:
-        return self._random.random() < share
+    def _roll(self, probability: float) -> bool:
+        return self._random.random() < probability
 
     def _put(self) -> Fields:
         return {
             "key": self._key(),
             "value": self._value(),
             "lease": self._lease(),
-            "prev_kv": self._is(0.4),
-            "ignore_value": self._is(0.08),
-            "ignore_lease": self._is(0.08),
+            "prev_kv": self._roll(0.4),
+            "ignore_value": self._roll(0.08),
+            "ignore_lease": self._roll(0.08),
         }
 
     def _value(self) -> bytes:
         return self._random.choice((b"", b"1", b"2", b"10", b"x" * 300))
 
     def _lease(self) -> int:
-        return self._random.choice((*LEASES, 9)) if self._is(0.2) else 0
+        return self._random.choice((*LEASES, 9)) if self._roll(0.2) else 0
 
     def _delete(self) -> Fields:
-        return {"key": self._key(), "range_end": self._end(), "prev_kv": self._is(0.5)}
+        return {"key": self._key(), "range_end": self._end(), "prev_kv": self._roll(0.5)}
 
     def _range(self) -> Fields:
         random = self._random
@@ -116,15 +116,15 @@ class Requests:
             "key": self._key(),
             "range_end": self._end(),
             "limit": random.choice((0, 0, 1, 2, 3, 100)),
-            "serializable": self._is(0.2),
-            "keys_only": self._is(0.2),
-            "count_only": self._is(0.1),
+            "serializable": self._roll(0.2),
+            "keys_only": self._roll(0.2),
+            "count_only": self._roll(0.1),
         }
-        if self._is(0.3):
+        if self._roll(0.3):
             message["revision"] = self._revision()
-        if self._is(0.3):
+        if self._roll(0.3):
             message.update(sort_order=random.randrange(3), sort_target=random.randrange(5))
-        if self._is(0.2):
+        if self._roll(0.2):
             name = random.choice(
                 ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision")
             )
@@ -141,8 +141,8 @@ class Requests:
         elif target == 4:
             message["lease"] = self._lease()
         else:
-            message["create_revision" if target == 1 else "mod_revision"] = self._revision() * self._is(0.7)
-        if self._is(0.2):
+            message["create_revision" if target == 1 else "mod_revision"] = self._revision() * self._roll(0.7)
+        if self._roll(0.2):
             message["range_end"] = self._end()
         return message
 
@@ -168,7 +168,7 @@ class Requests:
         return {
             "key": self._key(),
             "range_end": self._end(),
-            "prev_kv": self._is(0.5),
+            "prev_kv": self._roll(0.5),
             "start_revision": self._random.randint(max(1, oldest - 2), self.revision),
             "filters": self._random.choice(([], [], [0], [1])),
         }

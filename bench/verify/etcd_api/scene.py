@@ -34,7 +34,7 @@ PATHS: Final = {
     "Unlock": "/v3lockpb.Lock/Unlock",
 }
 _FILL_BYTES: Final = 1 << 20
-_SHOWN: Final = 4
+_DIGEST_ITEMS_MAX: Final = 4
 """The longest list that :func:`digest` keeps in full."""
 _T = TypeVar("_T")
 
@@ -62,7 +62,7 @@ class Call:
 def digest(values: Sequence[Any]) -> Any:
     """Returns a short list unchanged. Summarizes a long list by its length, its first and last items, and a
     checksum."""
-    if len(values) <= _SHOWN:
+    if len(values) <= _DIGEST_ITEMS_MAX:
         return list(values)
     checksum = crc32(repr(values).encode())
     return {"length": len(values), "first": values[0], "last": values[-1], "crc": checksum}
@@ -90,7 +90,7 @@ class Scene:
         """The range of the trial's keys."""
         self._base: Final[int] = self.do("Range", key=self._prefix).header.revision - 1
 
-    def beside(self, client: EtcdConnection) -> Scene:
+    def with_connection(self, client: EtcdConnection) -> Scene:
         """Returns a scene for the same trial on another connection. Call this before the trial's first
         write."""
         return Scene(client, self.address, self._prefix.decode(), self._seed, is_short=self._is_short)
@@ -128,7 +128,7 @@ class Scene:
         """Makes a call that the trial depends on. Raises Refused."""
         return self.begin(method, **fields).answer()
 
-    def see(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
+    def observe(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
         """Makes a call, and returns its :meth:`outcome`."""
         return self.outcome(self.begin(method, metadata, **fields))
 
@@ -145,14 +145,14 @@ class Scene:
 
     def verdict(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
         """Makes a call. Returns "answered", or status and text of its refusal."""
-        outcome = self.see(method, metadata, **fields)
+        outcome = self.observe(method, metadata, **fields)
         return outcome if isinstance(outcome, list) else "answered"
 
     def fill(self, count: int, size: int = 8, **more: Any) -> int:
         """Puts the first ``count`` keys, with values of ``size`` bytes. Returns the last revision."""
-        width, revision = max(1, min(STEPS_MAX, _FILL_BYTES // size)), 0
-        for first in range(0, count, width):
-            numbers = range(first, min(first + width, count))
+        batch_size, revision = max(1, min(STEPS_MAX, _FILL_BYTES // size)), 0
+        for first in range(0, count, batch_size):
+            numbers = range(first, min(first + batch_size, count))
             puts = [step("put", key=self.key(number), value=self.value(size), **more) for number in numbers]
             revision = self.do("Txn", success=puts).header.revision
         return revision
@@ -211,18 +211,18 @@ class Scene:
 
     def summary(self, message: Message) -> Fields:
         """All fields of an answer that have a defined value."""
-        found: Fields = {}
+        fields: Fields = {}
         for field, value in message.ListFields():
             if field.name == "header":
-                found["header"] = self.relative(value.revision)
+                fields["header"] = self.relative(value.revision)
             elif field.name in ("kvs", "prev_kvs"):
-                found[field.name] = self.entries(value)
+                fields[field.name] = self.entries(value)
             elif field.name == "prev_kv":
-                found[field.name] = self.entry(value)
+                fields[field.name] = self.entry(value)
             elif field.name == "responses":
-                found[field.name] = digest([self.summary(one) for one in value])
+                fields[field.name] = digest([self.summary(one) for one in value])
             elif field.name.startswith("response_"):
-                found[field.name] = self.summary(value)
+                fields[field.name] = self.summary(value)
             else:
-                found[field.name] = value if isinstance(value, (int, str, bytes)) else digest(list(value))
-        return found
+                fields[field.name] = value if isinstance(value, (int, str, bytes)) else digest(list(value))
+        return fields

@@ -25,19 +25,22 @@ def large_values(scene: Scene) -> Observations:
     watches.add({**scene.all, "prev_kv": True})
     for number, size in enumerate(sizes):
         scene.do("Put", key=scene.key(number), value=scene.value(size))
-        yield f"put {number}", scene.see("Put", key=scene.key(number), value=scene.value(size), prev_kv=True)
-        yield f"get {number}", scene.see("Range", key=scene.key(number))
-    yield "keep the value", scene.see("Put", key=scene.key(2), ignore_value=True, prev_kv=True)
-    yield "past the limit", scene.see("Put", key=scene.key(3), value=bytes(REQUEST_BYTES_MAX + 1))
-    yield "past the limit of gRPC", scene.see("Put", key=scene.key(3), value=bytes((2 << 20) + 1))
+        yield (
+            f"put {number}",
+            scene.observe("Put", key=scene.key(number), value=scene.value(size), prev_kv=True),
+        )
+        yield f"get {number}", scene.observe("Range", key=scene.key(number))
+    yield "keep the value", scene.observe("Put", key=scene.key(2), ignore_value=True, prev_kv=True)
+    yield "past the limit", scene.observe("Put", key=scene.key(3), value=bytes(REQUEST_BYTES_MAX + 1))
+    yield "past the limit of gRPC", scene.observe("Put", key=scene.key(3), value=bytes((2 << 20) + 1))
     halves = [step("put", key=scene.key(number), value=bytes(REQUEST_BYTES_MAX // 2)) for number in (3, 4)]
-    yield "past the limit together", scene.see("Txn", success=halves)
-    yield "get all", scene.see("Range", **scene.all)
-    yield "get all three times", scene.see("Txn", success=[step("range", **scene.all)] * 3)
+    yield "past the limit together", scene.observe("Txn", success=halves)
+    yield "get all", scene.observe("Range", **scene.all)
+    yield "get all three times", scene.observe("Txn", success=[step("range", **scene.all)] * 3)
     removed = scene.do("DeleteRange", **scene.all, prev_kv=True)
     yield "remove all", scene.summary(removed)
-    watches.reach(removed.header.revision)
-    yield "events", watches.seen()
+    watches.wait_for_revision(removed.header.revision)
+    yield "events", watches.summarize()
 
 
 def long_keys(scene: Scene) -> Observations:
@@ -71,14 +74,14 @@ def large_ranges(scene: Scene) -> Observations:
         "unchanged": {"max_mod_revision": filled, "keys_only": True},
     }
     for name, more in options.items():
-        yield name, scene.see("Range", **scene.all, **more)
-    yield "pages", _pages(scene, scene.pick("page", 100, 500, 1000))
+        yield name, scene.observe("Range", **scene.all, **more)
+    yield "pages", _list_in_pages(scene, scene.pick("page", 100, 500, 1000))
     scene.do("DeleteRange", **scene.keys(0, count - 2))
-    yield "first behind removed keys", scene.see("Range", **scene.all, limit=1)
-    yield "removed keys in the past", scene.see("Range", **scene.all, revision=filled, limit=count - 1)
+    yield "first behind removed keys", scene.observe("Range", **scene.all, limit=1)
+    yield "removed keys in the past", scene.observe("Range", **scene.all, revision=filled, limit=count - 1)
 
 
-def _pages(scene: Scene, limit: int) -> Any:
+def _list_in_pages(scene: Scene, limit: int) -> Any:
     """Lists keys as Kubernetes does: reads all pages at the revision of the first page, while keys change."""
     request, pages = {**scene.all, "limit": limit}, []
     while True:
@@ -107,8 +110,8 @@ def read_then_remove(scene: Scene) -> Observations:
         "nested": [step("txn", success=[read]), step("txn", success=[remove, read])],
     }
     steps = forms[scene.pick("form", *forms)]
-    yield "transaction", scene.see("Txn", success=steps)
-    yield "afterwards", scene.see("Range", **scene.all)
+    yield "transaction", scene.observe("Txn", success=steps)
+    yield "afterwards", scene.observe("Range", **scene.all)
 
 
 def read_change_read(scene: Scene) -> Observations:
@@ -116,8 +119,8 @@ def read_change_read(scene: Scene) -> Observations:
     count = _fill_for_transaction(scene)
     read = step("range", **scene.all)
     exists = {**scene.all, "target": _CREATE, "result": _GREATER}
-    yield "only reading", scene.see("Txn", compare=[exists], success=[read, read])
-    yield "checking all", scene.see("Txn", compare=[exists], success=[step("put", key=scene.key(0))])
+    yield "only reading", scene.observe("Txn", compare=[exists], success=[read, read])
+    yield "checking all", scene.observe("Txn", compare=[exists], success=[step("put", key=scene.key(0))])
     steps = [
         read,
         step("put", key=scene.key(count - 1), value=b"new"),
@@ -128,8 +131,8 @@ def read_change_read(scene: Scene) -> Observations:
         step("range", **scene.all, count_only=True),
         step("range", **scene.all, sort_order=_DESCEND, limit=count // 2),
     ]
-    yield "transaction", scene.see("Txn", success=steps)
-    yield "afterwards", scene.see("Range", **scene.all)
+    yield "transaction", scene.observe("Txn", success=steps)
+    yield "afterwards", scene.observe("Range", **scene.all)
 
 
 def overlapping_steps(scene: Scene) -> Observations:
@@ -146,10 +149,10 @@ def overlapping_steps(scene: Scene) -> Observations:
         step("range", **scene.all),
         step("txn", success=[step("delete_range", **scene.all, prev_kv=True)]),
     ]
-    yield "transaction", scene.see("Txn", success=steps)
-    watches.reach(scene.do("Txn", success=puts).header.revision)
+    yield "transaction", scene.observe("Txn", success=steps)
+    watches.wait_for_revision(scene.do("Txn", success=puts).header.revision)
     for number, name in enumerate(("all keys", "an early key", "a middle key"), 1):
-        yield name, watches.seen([number])
+        yield name, watches.summarize([number])
 
 
 def random_transactions(scene: Scene) -> Observations:
@@ -186,13 +189,13 @@ def random_transactions(scene: Scene) -> Observations:
         return {"compare": [check], "success": branch(depth), "failure": branch(depth)}
 
     for number in range(10):
-        yield f"transaction {number}", scene.see("Txn", **transaction(0))
+        yield f"transaction {number}", scene.observe("Txn", **transaction(0))
         revisions.append(scene.do("Put", key=scene.key(random.randrange(count))).header.revision)
-        yield f"read {number}", scene.see("Range", **read())
+        yield f"read {number}", scene.observe("Range", **read())
     watches = Watches(scene)
     watches.add({**scene.all, "start_revision": revisions[0] + 1, "prev_kv": True})
-    watches.reach(revisions[-1])
-    yield "history", watches.seen()
+    watches.wait_for_revision(revisions[-1])
+    yield "history", watches.summarize()
 
 
 def many_steps(scene: Scene) -> Observations:
@@ -205,18 +208,21 @@ def many_steps(scene: Scene) -> Observations:
     for count in (STEPS_MAX, STEPS_MAX + 1):
         puts = steps("put", count, value=scene.value(size), prev_kv=True)
         checks = [{"key": scene.key(number), "result": _GREATER} for number in range(count)]
-        yield f"{count} puts", scene.see("Txn", success=puts)
-        yield f"{count} checks", scene.see("Txn", compare=checks)
-        yield f"{count} of each", scene.see("Txn", compare=checks, success=puts, failure=steps("put", count))
-        yield f"{count} steps not taken", scene.see("Txn", failure=steps("range", count))
-        yield f"{count} reads", scene.see("Txn", success=steps("range", count))
-        yield f"{count} ranges", scene.see("Txn", success=steps("range", count, range_end=scene.key(3)))
-        yield f"{count} removals", scene.see("Txn", success=steps("delete_range", count, prev_kv=True))
-        yield f"{count} with nesting", scene.see("Txn", success=[step("txn", success=puts[1:])])
+        yield f"{count} puts", scene.observe("Txn", success=puts)
+        yield f"{count} checks", scene.observe("Txn", compare=checks)
+        yield (
+            f"{count} of each",
+            scene.observe("Txn", compare=checks, success=puts, failure=steps("put", count)),
+        )
+        yield f"{count} steps not taken", scene.observe("Txn", failure=steps("range", count))
+        yield f"{count} reads", scene.observe("Txn", success=steps("range", count))
+        yield f"{count} ranges", scene.observe("Txn", success=steps("range", count, range_end=scene.key(3)))
+        yield f"{count} removals", scene.observe("Txn", success=steps("delete_range", count, prev_kv=True))
+        yield f"{count} with nesting", scene.observe("Txn", success=[step("txn", success=puts[1:])])
     pairs = [step("delete_range", **scene.keys(first, first + 2)) for first in range(0, STEPS_MAX, 2)]
-    yield "64 removals of ranges", scene.see("Txn", success=pairs)
+    yield "64 removals of ranges", scene.observe("Txn", success=pairs)
     nested = [step("txn", success=steps("put", 100, first)) for first in (0, 100)]
-    yield "200 nested puts", scene.see("Txn", success=nested)
+    yield "200 nested puts", scene.observe("Txn", success=nested)
     yield "1,100 nested reads", scene.verdict("Txn", success=[step("txn", success=steps("range", 100))] * 11)
 
 
@@ -232,7 +238,7 @@ def large_lease(scene: Scene) -> Observations:
     yield "revisions of the removal", revoked - filled
     yield "time to live", scene.do("LeaseTimeToLive", ID=lease).TTL
     yield "granted again", scene.verdict("LeaseGrant", ID=lease, TTL=600)
-    watches.reach(scene.do("Put", key=scene.key(count)).header.revision)
+    watches.wait_for_revision(scene.do("Put", key=scene.key(count)).header.revision)
     yield "events", digest([(kind, entry[0]) for kind, entry, _ in watches.events(1)])
 
 
@@ -241,17 +247,17 @@ def removals_in_a_row(scene: Scene) -> Observations:
     count, parts = scene.pick("keys", 600, 3001, 5001, 10_000), scene.pick("parts", 2, 9, 17, 40)
     filled = scene.fill(count)
     ends = [count * part // parts for part in range(1, parts + 1)]
-    yield "removals", digest([scene.see("DeleteRange", **scene.keys(0, end)) for end in ends])
+    yield "removals", digest([scene.observe("DeleteRange", **scene.keys(0, end)) for end in ends])
     is_empty, put = {**scene.all, "target": _CREATE}, step("put", key=scene.key(count - 1))
-    yield "put if empty", scene.see("Txn", compare=[is_empty], success=[put])
-    yield "remove again", scene.see("DeleteRange", **scene.all, prev_kv=True)
+    yield "put if empty", scene.observe("Txn", compare=[is_empty], success=[put])
+    yield "remove again", scene.observe("DeleteRange", **scene.all, prev_kv=True)
     last = scene.fill(130)
-    yield "the present", scene.see("Range", **scene.all)
-    yield "the past", scene.see("Range", **scene.all, revision=filled + 1, limit=300)
+    yield "the present", scene.observe("Range", **scene.all)
+    yield "the past", scene.observe("Range", **scene.all, revision=filled + 1, limit=300)
     watches = Watches(scene)
     watches.add({**scene.all, "start_revision": filled + 1, "prev_kv": True})
-    watches.reach(last)
-    yield "history", watches.seen()
+    watches.wait_for_revision(last)
+    yield "history", watches.summarize()
 
 
 def fragments(scene: Scene) -> Observations:
@@ -263,11 +269,11 @@ def fragments(scene: Scene) -> Observations:
     live, late = Watches(scene), Watches(scene)
     live.add(request)
     removed = scene.do("DeleteRange", **scene.all).header.revision
-    live.reach(removed)
-    yield "live", live.seen()
+    live.wait_for_revision(removed)
+    yield "live", live.summarize()
     late.add({**request, "start_revision": filled, "fragment": count * size > 4 << 20})
-    late.reach(removed)
-    yield "from the history", late.seen()
+    late.wait_for_revision(removed)
+    yield "from the history", late.summarize()
 
 
 def watch_from_compaction(scene: Scene) -> Observations:
@@ -278,12 +284,12 @@ def watch_from_compaction(scene: Scene) -> Observations:
     scene.do("Compact", revision=removed, physical=True)
     watches = Watches(scene)
     watches.add(*({**scene.all, "start_revision": removed + offset} for offset in (-1, 0, 1)))
-    watches.reach(last)
+    watches.wait_for_revision(last)
     for number, name in enumerate(("before it", "at it", "after it"), 1):
-        yield name, watches.seen([number])
+        yield name, watches.summarize([number])
     watches.add({**scene.all, "start_revision": -1})
-    watches.reach(last, [4])
-    yield "at a negative revision", watches.seen([4])
+    watches.wait_for_revision(last, [4])
+    yield "at a negative revision", watches.summarize([4])
 
 
 TRIALS: Final = (

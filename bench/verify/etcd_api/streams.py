@@ -35,7 +35,7 @@ class _Stream:
         """Status and text with which the server has ended the stream, or "open"."""
         return [self._stream.status, self._stream.text] if self._stream.has_ended else "open"
 
-    def ending(self) -> Any:
+    def wait_for_end(self) -> Any:
         """Waits until the server ends the stream. Returns :meth:`state`."""
         self._scene.until(lambda: self._stream.has_ended)
         return self.state()
@@ -55,20 +55,24 @@ class Watches(_Stream):
             number = len(self._watches) + 1
             self._watches[number] = _Watch()
             self._stream.send(encode("WatchRequest", {"create_request": {**request, "watch_id": number}}))
-        return self._until(list(self._watches.values()), 0, seconds)
+        return self._wait_for(list(self._watches.values()), 0, seconds)
 
     def cancel(self, number: int) -> None:
         """Cancels a watch."""
         self._stream.send(encode("WatchRequest", {"cancel_request": {"watch_id": number}}))
 
-    def reach(self, revision: int, numbers: Iterable[int] | None = None, seconds: float = PATIENCE_S) -> bool:
+    def wait_for_revision(
+        self, revision: int, numbers: Iterable[int] | None = None, seconds: float = PATIENCE_S
+    ) -> bool:
         """Waits until each of the given watches (default: all) has ended, or has received all events of
         ``revision`` or of a later one. Returns False if the server falls silent first."""
-        return self._until([self._watches[number] for number in numbers or self._watches], revision, seconds)
+        return self._wait_for(
+            [self._watches[number] for number in numbers or self._watches], revision, seconds
+        )
 
-    def seen(self, numbers: Iterable[int] | None = None) -> Any:
+    def summarize(self, numbers: Iterable[int] | None = None) -> Any:
         """Summarizes the events of some watches so far. Default: all."""
-        self._take()
+        self._process_responses()
         watches = [self._watches[number] for number in numbers or self._watches]
         return {
             "events": digest([digest(watch.events) for watch in watches]),
@@ -80,24 +84,24 @@ class Watches(_Stream):
 
     def events(self, number: int) -> Sequence[Any]:
         """The events of a watch so far: each has its type, its entry and the previous one."""
-        self._take()
+        self._process_responses()
         return self._watches[number].events
 
-    def _until(self, waiting: list[_Watch], revision: int, seconds: float) -> bool:
-        def is_there(watch: _Watch) -> bool:
+    def _wait_for(self, waiting: list[_Watch], revision: int, seconds: float) -> bool:
+        def is_caught_up(watch: _Watch) -> bool:
             has_all = watch.is_created and watch.revision >= revision and not watch.is_in_fragment
             return has_all or watch.end is not None
 
         def is_done() -> bool:
-            self._take()
-            while waiting and is_there(waiting[-1]):
+            self._process_responses()
+            while waiting and is_caught_up(waiting[-1]):
                 waiting.pop()
             return not waiting or self._stream.has_ended
 
         return self._scene.until(is_done, seconds) and not waiting
 
-    def _take(self) -> None:
-        for data in self._stream.arrived():
+    def _process_responses(self) -> None:
+        for data in self._stream.drain_messages():
             answer = decode("WatchResponse", data)
             if answer.watch_id in self._watches:
                 watch = self._watches[answer.watch_id]
@@ -109,9 +113,9 @@ class Watches(_Stream):
             if answer.canceled:
                 watch.end = [self._scene.relative(answer.compact_revision), answer.cancel_reason]
             if answer.events:
-                self._take_events(watch, answer, len(data))
+                self._record_events(watch, answer, len(data))
 
-    def _take_events(self, watch: _Watch, answer: Message, size: int) -> None:
+    def _record_events(self, watch: _Watch, answer: Message, size: int) -> None:
         events, entry = answer.events, self._scene.entry
         if events[0].kv.mod_revision == watch.revision and not watch.is_in_fragment:
             watch.flaws.add("a revision is split without fragments")
@@ -141,12 +145,12 @@ class Renewals(_Stream):
             self._stream.send(encode("LeaseKeepAliveRequest", {"ID": lease}))
         if is_end:
             self._stream.end()
-        found: list[tuple[int, int]] = []
+        renewals: list[tuple[int, int]] = []
 
         def is_done() -> bool:
-            answers = (decode("LeaseKeepAliveResponse", data) for data in self._stream.arrived())
-            found.extend((answer.ID, answer.TTL) for answer in answers)
-            return len(found) >= len(leases) or self._stream.has_ended
+            answers = (decode("LeaseKeepAliveResponse", data) for data in self._stream.drain_messages())
+            renewals.extend((answer.ID, answer.TTL) for answer in answers)
+            return len(renewals) >= len(leases) or self._stream.has_ended
 
         self._scene.until(is_done)
-        return found
+        return renewals

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.harness.etcd import command, etcd_leads, etcd_serves
-from quorate.bench.harness.launcher import COMMAND, environment, run
-from quorate.bench.harness.ports import free_ports
+from quorate.bench.harness.etcd import command, etcd_leads, is_etcd_serving
+from quorate.bench.harness.launcher import COMMAND, child_environment, run
+from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import Servers, ask, make_directory, node_names
 
 USER: Final = "root"
@@ -25,10 +25,10 @@ class System(ABC):
         self._directory: Final = directory
         self._program: Final = program
         self._names: Final = node_names(members)
-        ports = free_ports(3 * members)
+        ports = find_free_ports(3 * members)
         self._clients: Final = ports[:members]
         self._peers: Final = ports[members : 2 * members]
-        self._own: Final = ports[2 * members :]
+        self._native_ports: Final = ports[2 * members :]
         """The ports for Quorate's own clients."""
         self.addresses: Final = [f"127.0.0.1:{port}" for port in self._clients]
         self._servers: Final = Servers(directory)
@@ -49,11 +49,11 @@ class System(ABC):
         """Returns the environment for the servers. It omits the user's Quorate settings. If another program
         is run, it also omits ``PYTHONPATH``, so that it cannot import this installation's packages."""
         dropped = ("QUORATE_",) if self._program is None else ("QUORATE_", "PYTHONPATH")
-        return {name: value for name, value in environment().items() if not name.startswith(dropped)}
+        return {name: value for name, value in child_environment().items() if not name.startswith(dropped)}
 
     def wait(self) -> None:
         """Waits until all members serve. Raises RuntimeError."""
-        self._servers.wait(lambda: all(map(etcd_serves, self.addresses)) and bool(self.leaders()))
+        self._servers.wait(lambda: all(map(is_etcd_serving, self.addresses)) and bool(self.leaders()))
 
     def leaders(self) -> list[str]:
         """The members that claim to lead. Raises OSError unless all answer."""
@@ -108,7 +108,7 @@ class Quorate(System):
             "--groups",
             "1",
             "--listen",
-            f"127.0.0.1:{self._own[number]}",
+            f"127.0.0.1:{self._native_ports[number]}",
             "--etcd",
             self.addresses[number],
             "--cluster",
@@ -125,5 +125,9 @@ class Quorate(System):
         return file.read_text().strip()
 
     def _run(self, *words: str, **variables: str) -> None:
-        settings = {**self._environment(), "QUORATE_URL": f"quorate://127.0.0.1:{self._own[0]}", **variables}
+        settings = {
+            **self._environment(),
+            "QUORATE_URL": f"quorate://127.0.0.1:{self._native_ports[0]}",
+            **variables,
+        }
         run([*self._quorate(), *words], f"`quorate {' '.join(words)}`", env=settings)

@@ -48,7 +48,7 @@ def run(name: str, trial: Trial, address: str, seed: int, *, is_short: bool = Fa
     seen: dict[str, Any] = {}
     try:
         with EtcdConnection(address, PATIENCE_S) as client:
-            client.widen()
+            client.widen_window()
             scene = Scene(client, address, name, seed, is_short=is_short)
             picked = scene.picked
             for what, value in trial(scene):
@@ -84,12 +84,12 @@ def run_outages(system: System, seed: int) -> list[Result]:
     return [away, run("leader_killed", lambda scene: outage.leader_killed(scene, system), follower, seed)]
 
 
-def mismatches(expected: Iterable[Result], got: Iterable[Result]) -> Iterator[Mismatch]:
+def mismatches(expected: Iterable[Result], actual: Iterable[Result]) -> Iterator[Mismatch]:
     """Yields the differences. An aborted trial is a mismatch even if it was aborted on both systems."""
-    for one, other in zip(expected, got, strict=True):
-        broke_off = BREAK in one.seen or BREAK in other.seen
-        for name in {**one.seen, **other.seen}:
-            values = one.seen.get(name), other.seen.get(name)
-            is_reached = not broke_off or (name in one.seen and name in other.seen)
+    for reference, other in zip(expected, actual, strict=True):
+        broke_off = BREAK in reference.seen or BREAK in other.seen
+        for name in {**reference.seen, **other.seen}:
+            values = reference.seen.get(name), other.seen.get(name)
+            is_reached = not broke_off or (name in reference.seen and name in other.seen)
             if name == BREAK or (is_reached and values[0] != values[1]):
-                yield Mismatch(one.trial, one.picked, name, *values)
+                yield Mismatch(reference.trial, reference.picked, name, *values)

@@ -24,7 +24,7 @@ Script = Generator[Any, Any, None]
 """A client's program, usable with both async and blocking clients. It yields the return value of each call,
 and is sent the call's result. Yielding a float requests a pause of that many seconds."""
 
-_TAKERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
+_ACQUIRERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
     lambda client, name: client.lock(name).acquire(),
     lambda client, name: client.semaphore(name, permits=1).acquire(),
     lambda client, name: client.read_write_lock(name).read().acquire(),
@@ -98,26 +98,26 @@ class Holders:
                     step = script.send(await (anyio.sleep(step) if isinstance(step, float) else step))
 
     def _script(self, client: Any, number: int) -> Script:
-        prefix, counts, dice = f"{self._prefix}/{number}", self._counts[number], random.Random(number)
+        prefix, counts, rng = f"{self._prefix}/{number}", self._counts[number], random.Random(number)
         held = []
-        for at in range(self._things):
-            name, take = f"{prefix}/held/{at}", _TAKERS[at % len(_TAKERS)]
-            if take is _TAKERS[-1]:
+        for index in range(self._things):
+            name, take = f"{prefix}/held/{index}", _ACQUIRERS[index % len(_ACQUIRERS)]
+            if take is _ACQUIRERS[-1]:
                 yield client.work_queue(name).submit("task")
             held.append((yield take(client, name)))
         turn = 0
         while not self._is_over.is_set():
-            at = turn if turn < len(counts) else dice.randrange(len(counts))
-            found = yield client.counter(f"{prefix}/counted/{at}").increment()
-            counts[at] += 1
-            if found != counts[at]:
-                raise HistoryViolation(f"{prefix}/counted/{at} is {found} after {counts[at]} additions")
-            for one in held:
-                if one.lost:
-                    raise HistoryViolation(f"client {number} has lost {one!r}")
+            index = turn if turn < len(counts) else rng.randrange(len(counts))
+            value = yield client.counter(f"{prefix}/counted/{index}").increment()
+            counts[index] += 1
+            if value != counts[index]:
+                raise HistoryViolation(f"{prefix}/counted/{index} is {value} after {counts[index]} additions")
+            for grant in held:
+                if grant.lost:
+                    raise HistoryViolation(f"client {number} has lost {grant!r}")
             turn += 1
             if turn >= len(counts):
-                yield dice.random() * PAUSE_SECONDS
-        for one in held:
-            if not (yield one.release()):
-                raise HistoryViolation(f"client {number} believed that it held {one!r}")
+                yield rng.random() * PAUSE_SECONDS
+        for grant in held:
+            if not (yield grant.release()):
+                raise HistoryViolation(f"client {number} believed that it held {grant!r}")

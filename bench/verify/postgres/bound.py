@@ -15,15 +15,15 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.bench.harness.arguments import show
-from quorate.bench.harness.ports import reserved_ports
-from quorate.bench.verify.postgres.dumps import a_slow_dump, check_restore
+from quorate.bench.harness.ports import reserve_ports
+from quorate.bench.verify.postgres.dumps import check_restore, stalled_dump
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import Postgres
-from quorate.bench.verify.postgres.site import QUICK
+from quorate.bench.verify.postgres.site import FAST_SETTINGS
 from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.router.client.client import connect
 from quorate.shards.storage.database.growth import Growth, journal_bound
-from quorate.shards.storage.database.steps import RECORD_BYTES
+from quorate.shards.storage.database.steps import RECORD_OVERHEAD_BYTES
 
 MIB: Final = 1 << 20
 GROUPS: Final = 2
@@ -34,7 +34,7 @@ TURN_S: Final = 600.0
 """The timeout for one turn of the journal, that is, for writing a new complete copy of the store."""
 _SIZE: Final = f"""
 SELECT pg_total_relation_size('quorate.journal'), max(seq), max(base),
-    sum(octet_length(body) + {RECORD_BYTES}) FILTER (WHERE seq > {{seq}})
+    sum(octet_length(body) + {RECORD_OVERHEAD_BYTES}) FILTER (WHERE seq > {{seq}})
 FROM quorate.journal WHERE seq >= {{seq}}
 """
 
@@ -56,7 +56,7 @@ PHASES: Final = {
     "often": Dumps(8, 1),
     "long": Dumps(1, 60),
 }
-USUAL: Final = "slow,parallel,often"
+DEFAULT_PHASES: Final = "slow,parallel,often"
 QUIET_TURNS: Final = 3
 
 
@@ -185,9 +185,9 @@ def measure(
     Raises RuntimeError if a write is lost, or a dump fails or cannot be restored."""
     peaks: list[Peak] = []
     with ExitStack() as stack:
-        port = stack.enter_context(reserved_ports())
+        port = stack.enter_context(reserve_ports())
         server = stack.enter_context(closing(Postgres(port + 3)))
-        spare = stack.enter_context(closing(Postgres(port + 4, QUICK)))
+        spare = stack.enter_context(closing(Postgres(port + 4, FAST_SETTINGS)))
         processes = Processes(server.url, folder, port, "--groups", str(GROUPS), count=2)
         stack.callback(processes.stop)
         for number in range(2):
@@ -203,8 +203,8 @@ def measure(
             began, restored = time.monotonic(), 0
             gauge.wait_for_turns(QUIET_TURNS)
             end_phase("no dump")
-            for at, name in enumerate(cycle(phases)):
-                if at >= len(phases) and time.monotonic() >= began + seconds:
+            for index, name in enumerate(cycle(phases)):
+                if index >= len(phases) and time.monotonic() >= began + seconds:
                     break
                 dumps = list(_dump(server, PHASES[name], writes, gauge))
                 gauge.wait_for_turns(2)
@@ -231,7 +231,7 @@ def _dump(
     contain."""
     for number in range(dumps.repeats):
         acknowledged = writes.acknowledged.copy()
-        with gauge.counting_for_a_dump(), a_slow_dump(server, f"dump-{number}", dumps.jobs) as path:
+        with gauge.counting_for_a_dump(), stalled_dump(server, f"dump-{number}", dumps.jobs) as path:
             gauge.wait_for_turns(dumps.turns)
         yield path, acknowledged
         time.sleep(GAP_S)

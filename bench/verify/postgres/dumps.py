@@ -22,22 +22,22 @@ WHERE application_name = 'pg_dump' AND relname = 'journal'
 
 
 @contextmanager
-def a_slow_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
+def stalled_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
     """Runs a dump that stalls once it has locked the journal, and continues when the ``with`` block ends.
     Yields its directory. Raises RuntimeError."""
     path = server.folder / name
     with ThreadPoolExecutor(1) as pool, closing(Relay(server.port)) as relay:
         options = "-Fd", "-Z0", "--no-sync", f"--jobs={jobs}", "-f", str(path), "-d", url_of(relay.port)
-        dumped = pool.submit(server.run, "pg_dump", *options)
-        wait_until(lambda: dumped.done() or server.sql(_LOCKS), "pg_dump has locked the journal")
+        dump_future = pool.submit(server.run, "pg_dump", *options)
+        wait_until(lambda: dump_future.done() or server.sql(_LOCKS), "pg_dump has locked the journal")
         relay.hold()
         if not server.sql(_LOCKS):
             relay.heal()
-            dumped.result()
+            dump_future.result()
             raise RuntimeError("pg_dump has ended before it could be held up: choose a larger --store")
         yield path
         relay.heal()
-        dumped.result()
+        dump_future.result()
 
 
 def check_restore(

@@ -21,19 +21,19 @@ from typing import Final
 import trio
 
 from quorate.bench.harness.launcher import WAIT_SECONDS
-from quorate.bench.verify.postgres.faults import OF_THE_SERVER, REPAIR, TAKEOVER, Fault, Theme, async_failover
+from quorate.bench.verify.postgres.faults import REPAIR, SERVER_FAULTS, TAKEOVER, Fault, Theme, async_failover
 from quorate.bench.verify.postgres.neighbours import Neighbours
 from quorate.bench.verify.postgres.server import OWNER
 from quorate.bench.verify.postgres.site import COUNT, Site
 from quorate.bench.verify.postgres.writing import Writes, check_cluster
-from quorate.bench.verify.processes.runner import Clients, Outcome, judged, under_load
+from quorate.bench.verify.processes.runner import Clients, Outcome, judge_afterwards, under_load
 
 GROUPS: Final = 2
 CALM_S: Final = (1.0, 3.0)
 """The range of seconds to wait before each fault."""
 PAUSE_S: Final = 0.15
 """The average seconds between a caller's calls."""
-STEADY: Final = 64, 128 << 10, 1 << 20
+BACKGROUND_WRITES: Final = 64, 128 << 10, 1 << 20
 """The number of keys, bytes per value, and bytes per second of the background writes. They make faults
 coincide with the journal copying the store and deleting old records."""
 _WRITE_S: Final = 10.0
@@ -50,7 +50,7 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
     """Injects faults for ``seconds``, and each of the theme's faults at least once. Then checks the
     histories, which stay in ``folder`` with the logs."""
     result = Result(0, seed, COUNT, list(workloads))
-    with judged(result, folder), ExitStack() as stack:
+    with judge_afterwards(result, folder), ExitStack() as stack:
         site = Site(stack, folder, "--groups", str(GROUPS), *theme.options, is_pooled=theme.is_pooled)
         # With this default, a crash loses commits unless Quorate turns ``synchronous_commit`` on itself.
         site.server.sql(f"ALTER ROLE {OWNER} SET synchronous_commit = off")
@@ -58,7 +58,7 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
             site.start(number)
         site.settle()
         neighbours = stack.enter_context(closing(Neighbours(site.free_port)))
-        with Writes(site.processes.url, *STEADY).running() as writes:
+        with Writes(site.processes.url, *BACKGROUND_WRITES).running() as writes:
             trio.run(_Episode(site, neighbours, writes, result).run, theme, seconds, folder)
         result.counts["orders of neighbours"] += neighbours.finish()
         check_cluster(site.processes.url, writes.acknowledged)
@@ -70,8 +70,8 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
     result.counts["calls"] = sum(verdict["calls"] for verdict in result.verdicts.values())
     result.counts["of unknown outcome"] = sum(verdict["unknown"] for verdict in result.verdicts.values())
     for name, verdict in result.verdicts.items():
-        said = verdict["verdict"]
-        result.counts["histories valid" if said == "valid" else f"{said} ({name})"] += 1
+        outcome = verdict["verdict"]
+        result.counts["histories valid" if outcome == "valid" else f"{outcome} ({name})"] += 1
     return result
 
 
@@ -98,7 +98,7 @@ class _Episode:
 
     async def _inject(self, fault: Fault, active: int, folder: Path) -> None:
         # A server fault would disturb the database's other users, through no fault of Quorate's.
-        if fault in OF_THE_SERVER:
+        if fault in SERVER_FAULTS:
             orders = await trio.to_thread.run_sync(self._neighbours.finish)
             self._result.counts["orders of neighbours"] += orders
         else:

@@ -11,11 +11,11 @@ from typing import Final
 
 from quorate.bench.harness.arguments import show
 from quorate.bench.harness.launcher import WAIT_SECONDS
-from quorate.bench.harness.ports import reserved_ports
+from quorate.bench.harness.ports import reserve_ports
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import Postgres, url_of
-from quorate.bench.verify.postgres.site import QUICK, replica_of
+from quorate.bench.verify.postgres.site import FAST_SETTINGS, start_replica
 from quorate.router.blocking.client import connect
 
 OUTAGES_S: Final = (0.0, 4.0)
@@ -28,16 +28,16 @@ def measure(trials: int, folder: Path) -> None:
     RuntimeError."""
     for outage_s, dies in product(OUTAGES_S, (False, True)):
         waits = sorted(_trial(outage_s, dies, folder) for _ in range(trials))
-        who = "the active process dies, too" if dies else "the active process lives"
-        show(f"outage of {outage_s:g} s, {who}: {waits[0]:.1f} to {waits[-1]:.1f} s more")
+        scenario = "the active process dies, too" if dies else "the active process lives"
+        show(f"outage of {outage_s:g} s, {scenario}: {waits[0]:.1f} to {waits[-1]:.1f} s more")
 
 
 def _trial(outage_s: float, dies: bool, folder: Path) -> float:
     with ExitStack() as stack:
-        port = stack.enter_context(reserved_ports())
-        primary = stack.enter_context(closing(Postgres(port + 2, QUICK)))
+        port = stack.enter_context(reserve_ports())
+        primary = stack.enter_context(closing(Postgres(port + 2, FAST_SETTINGS)))
         link, front = (stack.enter_context(closing(Relay(primary.port))) for _ in range(2))
-        replica = stack.enter_context(closing(replica_of(primary, port + 3, link, is_synchronous=True)))
+        replica = stack.enter_context(closing(start_replica(primary, port + 3, link, is_synchronous=True)))
         options = "--groups", "2", "--database-failover", "lossless" if dies else "checked"
         processes = Processes(url_of(front.port, replica.port), folder, port, *options, count=2)
         stack.callback(processes.stop)

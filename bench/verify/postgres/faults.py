@@ -18,7 +18,7 @@ REPAIR: Final = r"the database had lost (\d+) records"
 """``TAKEOVER`` and ``REPAIR`` are regular expressions for lines in the processes' logs."""
 
 
-def _until_takeover_or_not(site: Site, random: Random, active: int) -> None:
+def _wait_or_race_takeover(site: Site, random: Random, active: int) -> None:
     """Usually waits until another process serves. Otherwise it returns at about the time of the takeover, so
     that healing the fault races with the takeover."""
     if random.randrange(3):
@@ -28,9 +28,9 @@ def _until_takeover_or_not(site: Site, random: Random, active: int) -> None:
         time.sleep(random.uniform(1.8, 2.3))
 
 
-def _end(site: Site, random: Random, active: int, how: signal.Signals) -> None:
-    code = site.processes.end(active, how)
-    if how == signal.SIGTERM and code:
+def _end(site: Site, random: Random, active: int, stop_signal: signal.Signals) -> None:
+    code = site.processes.end(active, stop_signal)
+    if stop_signal == signal.SIGTERM and code:
         raise RuntimeError(f"p{active} exited with code {code} after TERM")
     time.sleep(random.uniform(0.0, 3.0))
     site.start(active)
@@ -50,21 +50,21 @@ def freeze(site: Site, random: Random, active: int) -> None:
     """Freezes the active process."""
     process = site.processes.running[active].process
     process.send_signal(signal.SIGSTOP)
-    _until_takeover_or_not(site, random, active)
+    _wait_or_race_takeover(site, random, active)
     process.send_signal(signal.SIGCONT)
 
 
 def drop(site: Site, random: Random, active: int) -> None:
     """Ends each connection from the active process to the database. Clients still reach the process."""
     site.relays[active].drop()
-    _until_takeover_or_not(site, random, active)
+    _wait_or_race_takeover(site, random, active)
     site.relays[active].heal()
 
 
 def black_hole(site: Site, random: Random, active: int) -> None:
     """Holds back all bytes between the active process and the database, and delivers them late."""
     site.relays[active].hold()
-    _until_takeover_or_not(site, random, active)
+    _wait_or_race_takeover(site, random, active)
     site.relays[active].heal()
 
 
@@ -72,11 +72,11 @@ def lost_answers(site: Site, random: Random, active: int) -> None:
     """Loses some of the database's responses, although it commits what the active process sends. Each loss
     closes the connection, except the last, which leaves it open and silent."""
     relay = site.relays[active]
-    for left in reversed(range(random.randint(3, 8))):
+    for remaining in reversed(range(random.randint(3, 8))):
         time.sleep(random.uniform(0.05, 0.4))
         before = relay.lost_answers
 
-        def has_lost_one(before: int = before, then_end: bool = bool(left)) -> bool:
+        def has_lost_one(before: int = before, then_end: bool = bool(remaining)) -> bool:
             # Repeat this on each poll, since the process may have had no connection yet.
             relay.lose_answers(then_end=then_end)
             return relay.lost_answers > before
@@ -155,9 +155,9 @@ class Theme(NamedTuple):
     is_pooled: bool = False
 
 
-OF_THE_SERVER: Final = (crash, sync_failover, async_failover)
+SERVER_FAULTS: Final = (crash, sync_failover, async_failover)
 """Faults of the PostgreSQL server, which unavoidably disturb its other users."""
-_OF_PROCESSES: Final = (kill, term, freeze, drop, black_hole, lost_answers)
+_PROCESS_FAULTS: Final = (kill, term, freeze, drop, black_hole, lost_answers)
 THEMES: Final = {
     "kill": Theme((kill,)),
     "term": Theme((term,)),
@@ -166,9 +166,9 @@ THEMES: Final = {
     "black-hole": Theme((black_hole,)),
     "lost-answers": Theme((lost_answers,)),
     "churn": Theme((churn,)),
-    "pgbouncer": Theme((*_OF_PROCESSES, crash, kill_pooler), is_pooled=True),
+    "pgbouncer": Theme((*_PROCESS_FAULTS, crash, kill_pooler), is_pooled=True),
     "crash": Theme((crash,)),
     "sync-failover": Theme((sync_failover,), ("--database-failover", "lossless")),
     "async-failover": Theme((async_failover,)),
-    "mixed": Theme((*_OF_PROCESSES, churn, crash, async_failover)),
+    "mixed": Theme((*_PROCESS_FAULTS, churn, crash, async_failover)),
 }

@@ -9,16 +9,16 @@ from contextlib import ExitStack, closing
 from typing import Final
 
 from quorate.bench.harness.launcher import WAIT_SECONDS, wait_until
-from quorate.bench.verify.postgres.server import OWNER, Postgres, unprivileged, without_variables
-from quorate.bench.verify.postgres.site import QUICK
+from quorate.bench.verify.postgres.server import OWNER, Postgres, env_without_pg, unprivileged_options
+from quorate.bench.verify.postgres.site import FAST_SETTINGS
 
 _PAUSE_S: Final = 0.05
-_ARCHIVED: Final = 20_000
+_ARCHIVE_ROWS: Final = 20_000
 """The number of rows in the table ``archive``: enough that its dump overflows a pipe's buffer."""
 _TABLES: Final = f"""
 SET ROLE {OWNER};
 CREATE TABLE orders (number integer PRIMARY KEY);
-CREATE TABLE archive AS SELECT md5(number::text) FROM generate_series(1, {_ARCHIVED}) number;
+CREATE TABLE archive AS SELECT md5(number::text) FROM generate_series(1, {_ARCHIVE_ROWS}) number;
 """
 _REPLICA: Final = {"hot_standby_feedback": "on", "max_standby_streaming_delay": "0"}
 """Replica settings with which any recovery conflict cancels the dump immediately."""
@@ -45,10 +45,10 @@ class Neighbours:
             pool = self._stack.enter_context(ThreadPoolExecutor(1))
             self._is_over.clear()
             self._stack.callback(self._is_over.set)
-            self._running = primary, subscriber, dump, pool.submit(self._order, primary.url)
+            self._running = primary, subscriber, dump, pool.submit(self._insert_orders, primary.url)
 
     def _subscribe(self, primary: Postgres) -> Postgres:
-        subscriber = self._stack.enter_context(closing(Postgres(self._port, QUICK)))
+        subscriber = self._stack.enter_context(closing(Postgres(self._port, FAST_SETTINGS)))
         subscriber.sql(primary.run("pg_dump", *primary.as_superuser, "--schema-only", OWNER))
         primary.sql("CREATE PUBLICATION everything FOR ALL TABLES")
         source = f"host=127.0.0.1 port={primary.port} user=postgres dbname={OWNER}"
@@ -74,8 +74,8 @@ class Neighbours:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 cwd=replica.folder,
-                env=without_variables(),
-                **unprivileged(),
+                env=env_without_pg(),
+                **unprivileged_options(),
             )
         )
         self._stack.callback(dump.kill)
@@ -83,7 +83,7 @@ class Neighbours:
         wait_until(lambda: dump.poll() is not None or replica.sql(copies), "the dump reads its tables")
         return dump
 
-    def _order(self, url: str) -> int:
+    def _insert_orders(self, url: str) -> int:
         from quorate.shards.storage.database.connection import (
             DatabaseConnection,  # Imported late, because it needs the ``postgres`` extra.
         )
@@ -100,10 +100,10 @@ class Neighbours:
         inserted. Raises RuntimeError if a user was disturbed, and ``JournalError`` if an insert failed."""
         if self._running is None:
             return 0
-        (primary, subscriber, dump, ordered), self._running = self._running, None
+        (primary, subscriber, dump, orders_future), self._running = self._running, None
         with self._stack:
             self._is_over.set()
-            count = ordered.result()
+            count = orders_future.result()
             if dump is not None:
                 errors = dump.communicate()[1].decode(errors="replace")
                 if dump.returncode:

@@ -6,11 +6,11 @@ import signal
 from typing import Final
 
 from quorate.bench.harness.launcher import find_program
-from quorate.bench.harness.ports import listens
+from quorate.bench.harness.ports import is_listening
 from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Daemon, Postgres
 
 MISSING: Final = "pgbouncer is not installed: apt-get install pgbouncer"
-POOL: Final = 2
+POOL_SIZE: Final = 2
 """pgbouncer's pool size. It is below the number of processes, so that they share connections to the
 server."""
 
@@ -34,19 +34,19 @@ class Pooler:
             f"[databases]\n{OWNER} = host=127.0.0.1 port={server.port}\n"
             f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
             "auth_type = scram-sha-256\nauth_file = users.txt\n"
-            f"pool_mode = transaction\ndefault_pool_size = {POOL}\nserver_round_robin = 1\n"
+            f"pool_mode = transaction\ndefault_pool_size = {POOL_SIZE}\nserver_round_robin = 1\n"
             "server_reset_query_always = 1\nserver_login_retry = 1\n"
         )
         self.start()
 
     def start(self) -> None:
         """Starts pgbouncer, and waits until it listens. Raises RuntimeError."""
-        found = program()
-        if found is None:
+        executable = program()
+        if executable is None:
             raise RuntimeError(MISSING)
-        self._daemon = Daemon([found, "pgbouncer.ini"], self._folder / "pgbouncer.log")
+        self._daemon = Daemon([executable, "pgbouncer.ini"], self._folder / "pgbouncer.log")
         try:
-            self._daemon.wait_until(lambda: listens(self.port), "pgbouncer")
+            self._daemon.wait_until(lambda: is_listening(self.port), "pgbouncer")
         except RuntimeError:
             self.close()
             raise

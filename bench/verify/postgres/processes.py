@@ -73,12 +73,12 @@ class Processes:
         """The last line in the log of each process."""
         return {number: process.last_words() for number, process in self.running.items()}
 
-    def end(self, number: int, how: signal.Signals = signal.SIGTERM) -> int:
+    def end(self, number: int, stop_signal: signal.Signals = signal.SIGTERM) -> int:
         """Stops a process, even a frozen one, and returns its exit code."""
         process = self.running.pop(number)
-        if how != signal.SIGKILL:
+        if stop_signal != signal.SIGKILL:
             process.process.send_signal(signal.SIGCONT)
-        return process.end(how)
+        return process.end(stop_signal)
 
     def stop(self) -> None:
         """Ends all processes, the standbys first, so that none takes over."""

@@ -22,9 +22,9 @@ class _Link:
         self.ends_at_a_loss = False
 
     def end(self) -> None:
-        for one in (self.near, self.far):
+        for sock in (self.near, self.far):
             with suppress(OSError):  # The socket is already closed.
-                one.shutdown(socket.SHUT_RDWR)
+                sock.shutdown(socket.SHUT_RDWR)
 
 
 class Relay:
@@ -94,16 +94,18 @@ class Relay:
                 if self._refuses:
                     return
                 self._links.add(link)
-            for one in (near, far):
-                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            answers = threading.Thread(target=self._pass, args=(link, far, near), name="relay", daemon=True)
+            for sock in (near, far):
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            answers = threading.Thread(
+                target=self._forward, args=(link, far, near), name="relay", daemon=True
+            )
             answers.start()
-            self._pass(link, near, far)
+            self._forward(link, near, far)
             answers.join()
             with self._lock:
                 self._links.remove(link)
 
-    def _pass(self, link: _Link, source: socket.socket, sink: socket.socket) -> None:
+    def _forward(self, link: _Link, source: socket.socket, sink: socket.socket) -> None:
         with suppress(OSError):  # One side has reset the connection.
             while data := source.recv(_CHUNK_BYTES):
                 self._flows.wait()

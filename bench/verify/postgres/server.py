@@ -27,11 +27,11 @@ def programs() -> Path | None:
     if chosen := os.environ.get(VARIABLE):
         return Path(chosen)
     debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: float(path.parts[-3]))
-    found = debian[-1] if debian else shutil.which("initdb")
-    return None if found is None else Path(found).resolve().parent
+    initdb = debian[-1] if debian else shutil.which("initdb")
+    return None if initdb is None else Path(initdb).resolve().parent
 
 
-def unprivileged() -> dict[str, Any]:
+def unprivileged_options() -> dict[str, Any]:
     """Arguments of ``Popen`` for a program that refuses to run as root."""
     if os.geteuid():
         return {}
@@ -44,7 +44,7 @@ class Daemon(Child):
     end of its input, stops the server and deletes its folder."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
-        super().__init__(command, log, cwd=log.parent, env=without_variables(), **unprivileged())
+        super().__init__(command, log, cwd=log.parent, env=env_without_pg(), **unprivileged_options())
         script = 'read _; kill -QUIT "$1"; sleep 1; rm -rf "$2"'
         self._watcher: Final = subprocess.Popen(
             ["sh", "-c", script, "sh", str(self.process.pid), str(log.parent)],
@@ -74,17 +74,17 @@ class Postgres:
     ) -> None:
         """Creates and starts a server with the role and the database ``OWNER``, or a replica of ``primary``.
         Its folder is in ``parent``, or among the temporary files. Raises RuntimeError."""
-        found = programs()
-        if found is None:
+        bin_folder = programs()
+        if bin_folder is None:
             raise RuntimeError(MISSING)
-        self.bin: Final = found
+        self.bin: Final = bin_folder
         self.port = port
         self.settings: Final = dict(settings or {})
         self.folder: Final = Path(tempfile.mkdtemp(prefix="quorate-postgres-", dir=parent))
         self.data: Final = self.folder / "data"
         self.log: Final = self.folder / "log"
         self.daemon: Daemon | None = None
-        if user := unprivileged():
+        if user := unprivileged_options():
             os.chown(self.folder, user["user"], user["group"])
         try:
             if primary is None:
@@ -121,7 +121,9 @@ class Postgres:
     def run(self, program: str, *arguments: str, stdin: str = "") -> str:
         """Runs one of PostgreSQL's programs, and returns its output. Raises RuntimeError."""
         command = [str(self.bin / program), *arguments]
-        return run(command, program, input=stdin, cwd=self.folder, env=without_variables(), **unprivileged())
+        return run(
+            command, program, input=stdin, cwd=self.folder, env=env_without_pg(), **unprivileged_options()
+        )
 
     def sql(self, statements: str, *, database: str = OWNER) -> str:
         """Runs statements as the superuser, and returns their rows. Raises RuntimeError."""
@@ -150,7 +152,7 @@ class Postgres:
 
     def _answers(self) -> bool:
         ready = [str(self.bin / "pg_isready"), *self.as_superuser, "-q"]
-        return subprocess.run(ready, check=False, env=without_variables()).returncode == 0
+        return subprocess.run(ready, check=False, env=env_without_pg()).returncode == 0
 
     def said(self) -> str:
         """Reads and returns the server's log."""
@@ -179,6 +181,6 @@ def url_of(*ports: int) -> str:
     return f"postgresql://{OWNER}:{PASSWORD}@{hosts}/{OWNER}"
 
 
-def without_variables() -> dict[str, str]:
+def env_without_pg() -> dict[str, str]:
     """The environment without the user's own ``PG*`` variables."""
     return {name: value for name, value in os.environ.items() if not name.startswith("PG")}

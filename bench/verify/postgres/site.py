@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.harness.launcher import wait_until
-from quorate.bench.harness.ports import HOST, reserved_ports
+from quorate.bench.harness.ports import HOST, reserve_ports
 from quorate.bench.verify.postgres.pooler import Pooler
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.relay import Relay
@@ -19,12 +19,12 @@ from quorate.bench.verify.postgres.server import Postgres, url_of
 
 COUNT: Final = 3
 """The number of Quorate processes in a site."""
-QUICK: Final = {"fsync": "off", "shared_buffers": "32MB"}
+FAST_SETTINGS: Final = {"fsync": "off", "shared_buffers": "32MB"}
 """Fast settings for a test server. A PostgreSQL crash leaves the page cache intact, so the server needs no
 fsync."""
 
 
-def replica_of(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
+def start_replica(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
     """Starts a replica that streams through ``link``, and waits until it has all that was committed before.
     Raises RuntimeError."""
     source = f"host={HOST} port={link.port} user=postgres"
@@ -52,8 +52,8 @@ class Site:
         ``folder``. All processes get the command-line ``options``. Raises RuntimeError."""
         self._stack: Final = stack
         self._folder: Final = folder
-        port = stack.enter_context(reserved_ports())
-        settings: Mapping[str, str] = {**QUICK, "wal_keep_size": "512MB", "wal_level": "logical"}
+        port = stack.enter_context(reserve_ports())
+        settings: Mapping[str, str] = {**FAST_SETTINGS, "wal_keep_size": "512MB", "wal_level": "logical"}
         self.server = stack.enter_context(closing(Postgres(port + COUNT, settings)))
         stack.callback(self._keep_log)
         self._spare_port = port + COUNT + 1
@@ -82,10 +82,10 @@ class Site:
 
         def is_settled() -> bool:
             roles.clear()
-            for number, one in sorted(self.processes.running.items()):
-                if (code := one.process.poll()) is not None:
-                    raise RuntimeError(f"p{number} exited unexpectedly with code {code}: {one.last_words()}")
-                roles.append(one.last_line().partition(":")[0])
+            for number, node in sorted(self.processes.running.items()):
+                if (code := node.process.poll()) is not None:
+                    raise RuntimeError(f"p{number} exited unexpectedly with code {code}: {node.last_words()}")
+                roles.append(node.last_line().partition(":")[0])
             return sorted(roles) == ["ready", *["standby"] * (COUNT - 1)]
 
         wait_until(is_settled, "one process serves and the others stand by")
@@ -94,11 +94,13 @@ class Site:
     def logged(self, pattern: str) -> list[str]:
         """Returns the matches of a regular expression in the logs of all processes, across restarts."""
         logs = sorted(self._folder.glob("p?.log"))
-        return [found for log in logs for found in re.findall(pattern, log.read_text(errors="replace"))]
+        return [match for log in logs for match in re.findall(pattern, log.read_text(errors="replace"))]
 
     def add_replica(self, *, is_synchronous: bool) -> Postgres:
         """Starts a replica of the current primary. Raises RuntimeError."""
-        replica = replica_of(self.server, self._spare_port, self.replication, is_synchronous=is_synchronous)
+        replica = start_replica(
+            self.server, self._spare_port, self.replication, is_synchronous=is_synchronous
+        )
         self._stack.callback(replica.close)
         self._stack.callback(self._keep_log)
         return replica

@@ -14,7 +14,7 @@ import trio
 
 from quorate.bench.harness.arguments import show
 from quorate.bench.harness.launcher import WAIT_SECONDS
-from quorate.bench.harness.ports import reserved_ports
+from quorate.bench.harness.ports import reserve_ports
 from quorate.bench.verify.postgres.processes import Processes
 from quorate.bench.verify.postgres.server import Postgres
 from quorate.router.client.client import connect
@@ -33,7 +33,7 @@ def measure(trials: int, callers: int, folder: Path) -> None:
     from quorate.bench.harness.background import BackgroundWriters
 
     with ExitStack() as stack:
-        port = stack.enter_context(reserved_ports())
+        port = stack.enter_context(reserve_ports())
         server = stack.enter_context(closing(Postgres(port + 2)))
         processes = Processes(server.url, folder, port, count=2)
         stack.callback(processes.stop)
@@ -42,17 +42,17 @@ def measure(trials: int, callers: int, folder: Path) -> None:
         for load in ("idle", f"{callers} callers"):
             if load != "idle":
                 stack.enter_context(BackgroundWriters(processes.url, callers, 0.0))
-            for how, target_s in TARGETS_S.items():
-                waits = trio.run(_waits, processes, how, trials)
+            for stop_signal, target_s in TARGETS_S.items():
+                waits = trio.run(_waits, processes, stop_signal, trials)
                 show(
-                    f"{how.name.removeprefix('SIG')}, {load}: median {median(waits):.2f} s, longest "
+                    f"{stop_signal.name.removeprefix('SIG')}, {load}: median {median(waits):.2f} s, longest "
                     f"{max(waits):.2f} s of {trials} (target {target_s:g} s); the lock was kept"
                 )
 
 
-async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list[float]:
+async def _waits(processes: Processes, stop_signal: signal.Signals, trials: int) -> list[float]:
     """For each trial, the longest call from the signal until the next process serves."""
-    random, waits = Random(how), list[float]()
+    random, waits = Random(stop_signal), list[float]()
     async with connect(processes.url) as client:
         lock, counter = client.lock("held"), client.counter("calls")
         async with lock as grant:
@@ -61,22 +61,22 @@ async def _waits(processes: Processes, how: signal.Signals, trials: int) -> list
                 await trio.sleep(random.uniform(*CALM_S))
                 active, longest = await trio.to_thread.run_sync(processes.active), 0.0
                 process = processes.running[active].process
-                process.send_signal(how)
+                process.send_signal(stop_signal)
                 has_ended = False
                 while not has_ended:  # The last call begins after the end of the process.
                     has_ended, began = process.poll() is not None, time.monotonic()
                     count += 1
-                    found = None
+                    value = None
                     with trio.move_on_after(WAIT_SECONDS):
-                        found = await counter.add(1)
-                    if found != count:
-                        raise RuntimeError(f"addition {count} returned {found} after {how.name}")
+                        value = await counter.add(1)
+                    if value != count:
+                        raise RuntimeError(f"addition {count} returned {value} after {stop_signal.name}")
                     longest = max(longest, time.monotonic() - began)
                     await trio.sleep(PAUSE_S)
                 waits.append(longest)
                 holder = await lock.holder()
                 if holder is None or holder.token != grant.token:
-                    raise RuntimeError(f"the lock was lost after {how.name}")
+                    raise RuntimeError(f"the lock was lost after {stop_signal.name}")
                 processes.end(active)
                 await trio.to_thread.run_sync(processes.start, active, *processes.cache(active))
     return waits

@@ -87,11 +87,11 @@ def check_cluster(url: str, acknowledged: Mapping[int, int]) -> None:
     async def read() -> None:
         with trio.move_on_after(_READ_S):
             async with connect(url) as client:
-                left = dict(acknowledged)
+                unchecked = dict(acknowledged)
                 async for key, value in client.map(MAP).items():
                     if isinstance(key, int):
-                        _compare(key, value, left.pop(key, 0))
-            for key, number in left.items():
+                        _compare(key, value, unchecked.pop(key, 0))
+            for key, number in unchecked.items():
                 _compare(key, None, number)
             return
         raise RuntimeError(f"the map {MAP} cannot be read within {_READ_S:g} s")
@@ -100,6 +100,6 @@ def check_cluster(url: str, acknowledged: Mapping[int, int]) -> None:
 
 
 def _compare(key: int, value: object, acknowledged: int) -> None:
-    found = int.from_bytes(value[:NUMBER_BYTES], "big") if isinstance(value, bytes) else 0
-    if found < acknowledged:
-        raise RuntimeError(f"write {acknowledged} was acknowledged, but key {key} has write {found}")
+    stored_number = int.from_bytes(value[:NUMBER_BYTES], "big") if isinstance(value, bytes) else 0
+    if stored_number < acknowledged:
+        raise RuntimeError(f"write {acknowledged} was acknowledged, but key {key} has write {stored_number}")

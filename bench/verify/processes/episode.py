@@ -15,7 +15,13 @@ from quorate.bench.verify.processes.client import PAUSE
 from quorate.bench.verify.processes.faults import Fault, Surroundings
 from quorate.bench.verify.processes.network import CLIENTS, Network
 from quorate.bench.verify.processes.nodes import STORE_FAILED, Cluster, ClusterFailed, a_cluster
-from quorate.bench.verify.processes.runner import Clients, InjectedFault, Outcome, judged, under_load
+from quorate.bench.verify.processes.runner import (
+    Clients,
+    InjectedFault,
+    Outcome,
+    judge_afterwards,
+    under_load,
+)
 from quorate.bench.verify.processes.stores import Disk, disks
 
 GROUPS: Final = 4
@@ -73,7 +79,7 @@ class Episode:
             surroundings = Surroundings(
                 self._cluster, self._clients, self._random, nursery, disks=self._disks, notes=notes
             )
-            await self._faults(surroundings)
+            await self._inject_faults(surroundings)
             nursery.cancel_scope.cancel()
         await self._heal()
         self._outcome.healed = time.monotonic()
@@ -82,12 +88,12 @@ class Episode:
         may_lose = any(kind.IS_LAST for kind in self._plan.faults)
         seconds = PROGRESS_SECONDS + (2 * HASHES_SECONDS if may_lose else 0.0)
         with trio.move_on_after(seconds) as scope:
-            await self._progress()
+            await self._wait_for_progress()
         if scope.cancelled_caught:
             raise ClusterFailed(f"no progress within {seconds:.0f} s after healing: {self._missing}")
         self._outcome.progress_seconds = time.monotonic() - self._outcome.healed
 
-    async def _faults(self, surroundings: Surroundings) -> None:
+    async def _inject_faults(self, surroundings: Surroundings) -> None:
         """Injects the faults one after the other, sometimes two at once."""
         waiting = [kind(surroundings) for kind in self._plan.faults]
         while waiting:
@@ -97,34 +103,34 @@ class Episode:
                 other = waiting[0]
                 second = waiting.pop(0) if other.TOUCHES != first.TOUCHES else None
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._happen, first, 0.0)
+                nursery.start_soon(self._run_fault, first, 0.0)
                 if second is not None:
-                    nursery.start_soon(self._happen, second, self._random.uniform(0.0, 2.0))
+                    nursery.start_soon(self._run_fault, second, self._random.uniform(0.0, 2.0))
             await trio.sleep(self._random.uniform(*CALM))
 
-    async def _happen(self, fault: Fault, delay: float) -> None:
+    async def _run_fault(self, fault: Fault, delay: float) -> None:
         seconds = min(self._random.uniform(*fault.SECONDS), self._plan.longest)
         await trio.sleep(delay)
         self._cluster.check()
-        happened = InjectedFault(fault.NAME, time.monotonic())
-        self._outcome.faults.append(happened)
+        record = InjectedFault(fault.NAME, time.monotonic())
+        self._outcome.faults.append(record)
         try:
-            happened.text = await fault.begin()
+            record.text = await fault.begin()
             await trio.sleep(seconds)
         finally:
             with trio.CancelScope(shield=True):
                 await fault.end()
-            happened.end = time.monotonic()
+            record.end = time.monotonic()
 
     async def _heal(self) -> None:
         """Restarts the nodes that are down. Raises :class:`ClusterFailed` if one ended without a reason."""
         self._cluster.check()
         for name in self._cluster.names:
-            said = await self._cluster.clear_away(name)
-            if said is None:
+            exit_note = await self._cluster.reap_if_exited(name)
+            if exit_note is None:
                 continue
-            self._outcome.notes.append(said)
-            if STORE_FAILED not in said:
+            self._outcome.notes.append(exit_note)
+            if STORE_FAILED not in exit_note:
                 # The node found damaged data while running, and would find it again after a restart.
                 self._cluster.lost.add(name)
         nodes = self._cluster.nodes.values()
@@ -132,7 +138,7 @@ class Episode:
             [node.name for node in nodes if not node.is_up and node.name not in self._cluster.lost]
         )
 
-    async def _progress(self) -> None:
+    async def _wait_for_progress(self) -> None:
         self._missing = "no write"
         while True:
             await self._heal()
@@ -144,28 +150,28 @@ class Episode:
             answer = await self._clients.ask("hashes", HASHES_SECONDS)
             if answer.get("differing"):
                 raise ClusterFailed(f"replicas hold different state in groups {answer['differing']}")
-            wanting = self._wanting(answer)
-            if not wanting and answer["ready"]:
+            problems = self._find_unhealed(answer)
+            if not problems and answer["ready"]:
                 return
-            self._missing = "; ".join(wanting) or "not ready"
+            self._missing = "; ".join(problems) or "not ready"
             await trio.sleep(0.2)
 
-    def _wanting(self, answer: dict[str, Any]) -> list[str]:
+    def _find_unhealed(self, answer: dict[str, Any]) -> list[str]:
         """Returns the reasons why the cluster has not healed yet. Ignores nodes that are permanently lost."""
         lost = self._cluster.lost
         missing = [[group, node] for group, node in answer.get("missing", []) if node not in lost]
-        away = [name for name in answer.get("away", []) if name not in lost]
+        disconnected = [name for name in answer.get("away", []) if name not in lost]
         return [
             *([str(answer["error"])] if "error" in answer else []),
             *([f"no hash from group and node {missing}"] if missing else []),
-            *([f"not connected: {', '.join(away)}"] if away else []),
+            *([f"not connected: {', '.join(disconnected)}"] if disconnected else []),
         ]
 
 
 def play(plan: Plan, network: Network, directory: Path) -> Outcome:
     """Runs and judges an episode. Its logs and histories stay in ``directory``."""
     outcome = Outcome(plan.number, plan.seed, plan.nodes, list(plan.workloads))
-    with judged(outcome, directory):
+    with judge_afterwards(outcome, directory):
         trio.run(_play, plan, network, directory, outcome)
     return outcome
 

@@ -33,17 +33,21 @@ class Surroundings:
     notes: list[str] = field(default_factory=list)
     """Observations for the report."""
 
-    async def leading(self) -> str:
+    async def find_top_leader(self) -> str:
         """Returns the node that leads the most groups, or a random node if the clients cannot find any
         leader."""
         answer = await self.clients.ask("leaders", ASK_SECONDS)
-        led = Counter(node for node in answer.get("leaders", {}).values() if node is not None)
-        names = [name for name, _ in led.most_common() if name in self.cluster.names]
+        groups_led = Counter(node for node in answer.get("leaders", {}).values() if node is not None)
+        names = [name for name, _ in groups_led.most_common() if name in self.cluster.names]
         return names[0] if names else self.random.choice(self.cluster.names)
 
-    async def one(self) -> str:
+    async def pick_node(self) -> str:
         """Picks a node: with equal probability, the node that leads the most groups or a random node."""
-        return await self.leading() if self.random.randrange(2) else self.random.choice(self.cluster.names)
+        return (
+            await self.find_top_leader()
+            if self.random.randrange(2)
+            else self.random.choice(self.cluster.names)
+        )
 
     def minority(self) -> list[str]:
         """Returns a random set of nodes, as large as possible without costing the cluster its quorum."""
@@ -90,7 +94,7 @@ def fault(kind: type[Fault]) -> type[Fault]:
     return kind
 
 
-class _Killed(Fault):
+class _KillFault(Fault):
     """Kills nodes by SIGKILL, and restarts them at the end."""
 
     TOUCHES = "nodes"
@@ -115,17 +119,17 @@ class _Killed(Fault):
 
 
 @fault
-class KillOne(_Killed):
+class KillOne(_KillFault):
     """Kills one node."""
 
     NAME = "kill"
 
     async def victims(self) -> list[str]:
-        return [await self.surroundings.one()]
+        return [await self.surroundings.pick_node()]
 
 
 @fault
-class KillMinority(_Killed):
+class KillMinority(_KillFault):
     """Kills a minority of the nodes at once."""
 
     NAME = "kill-minority"
@@ -135,7 +139,7 @@ class KillMinority(_Killed):
 
 
 @fault
-class KillAll(_Killed):
+class KillAll(_KillFault):
     """Kills all nodes at once."""
 
     NAME = "kill-all"
@@ -154,7 +158,7 @@ class Freeze(Fault):
     SECONDS = (1.0, 30.0)
 
     async def begin(self) -> str:
-        self._name = await self.surroundings.one()
+        self._name = await self.surroundings.pick_node()
         self.cluster.signal(self._name, signal.SIGSTOP)
         return self._name
 
@@ -214,9 +218,11 @@ class Storm(Fault):
         await self.surroundings.clients.ask("calm")
 
 
-async def repeatedly(do: Callable[[], str], pause: Callable[[], float], scope: trio.CancelScope) -> None:
+async def repeat_until_cancelled(
+    action: Callable[[], str], pause: Callable[[], float], scope: trio.CancelScope
+) -> None:
     """Repeats an action until the scope is cancelled."""
     with scope:
         while True:
-            do()
+            action()
             await trio.sleep(pause())

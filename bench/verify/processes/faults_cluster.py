@@ -42,7 +42,7 @@ class Replace(_Change):
     """Counts as a node fault, so that no other fault restarts the node during the replacement."""
 
     async def begin(self) -> str:
-        name = await self.surroundings.one()
+        name = await self.surroundings.pick_node()
         await self.cluster.replace(name)
         return name
 

@@ -47,7 +47,7 @@ class Delay(Fault):
     async def begin(self) -> str:
         least = self.random.uniform(0.05, 0.25)
         most = least * self.random.choice((1.0, 1.2, 2.0))
-        names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
+        names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.pick_node()]
         for name in names:
             await self._delayers.enter_async_context(delayer(self.network, name, least, most))
             self._rules.append(self.network.queue(name, QUEUE))
@@ -91,15 +91,17 @@ class Clocks(Fault):
         """Does nothing: the clocks stay ahead."""
 
 
-class _Failing(Fault):
+class _FatalDiskFault(Fault):
     """The base class of disk faults that must make a node exit."""
 
     TOUCHES = "nodes"
 
     async def choose(self) -> list[str]:
         """Chooses one node, a minority, or sometimes all nodes, and marks them as allowed to exit."""
-        around = self.surroundings
-        chosen = self.random.choice(([await around.one()], around.minority(), self.cluster.names))
+        surroundings = self.surroundings
+        chosen = self.random.choice(
+            ([await surroundings.pick_node()], surroundings.minority(), self.cluster.names)
+        )
         for name in chosen:
             self.cluster.nodes[name].may_end = True
         self.chosen = chosen
@@ -110,18 +112,18 @@ class _Failing(Fault):
         exited."""
         ended = []
         for name in self.chosen:
-            said = await self.cluster.clear_away(name)
-            if said is not None:
+            exit_note = await self.cluster.reap_if_exited(name)
+            if exit_note is not None:
                 ended.append(name)
-                self.surroundings.notes.append(f"{self.NAME}: {said}")
-                if STORE_FAILED not in said:
-                    raise ClusterFailed(f"{self.NAME}: not said clearly: {said}")
+                self.surroundings.notes.append(f"{self.NAME}: {exit_note}")
+                if STORE_FAILED not in exit_note:
+                    raise ClusterFailed(f"{self.NAME}: not said clearly: {exit_note}")
         await self.cluster.start_all(ended)
         return len(ended)
 
 
 @fault
-class DiskFull(_Failing):
+class DiskFull(_FatalDiskFault):
     """Fills the disks of nodes for a while."""
 
     NAME = "disk-full"
@@ -154,19 +156,21 @@ class SlowSync(Fault):
     SYNC_SECONDS: ClassVar = (0.1, 0.25, 0.5)
 
     async def begin(self) -> str:
-        self._names = self.cluster.names if self.random.randrange(2) else [await self.surroundings.one()]
+        self._names = (
+            self.cluster.names if self.random.randrange(2) else [await self.surroundings.pick_node()]
+        )
         seconds = self.random.choice(self.SYNC_SECONDS)
         for name in self._names:
-            await self.surroundings.disks[name].say(f"slow {seconds}")
+            await self.surroundings.disks[name].send_command(f"slow {seconds}")
         return f"{', '.join(self._names)}: {seconds} s"
 
     async def end(self) -> None:
         for name in self._names:
-            await self.surroundings.disks[name].say("well")
+            await self.surroundings.disks[name].send_command("well")
 
 
 @fault
-class FailingSync(_Failing):
+class FailingSync(_FatalDiskFault):
     """Makes syncs of nodes fail. Such a node must exit, since its later acknowledgements would not be
     safe."""
 
@@ -178,18 +182,18 @@ class FailingSync(_Failing):
         chosen = await self.choose()
         self._before = {name: self.surroundings.disks[name].failed for name in chosen}
         for name in chosen:
-            await self.surroundings.disks[name].say("fail")
+            await self.surroundings.disks[name].send_command("fail")
         return ", ".join(chosen)
 
     async def end(self) -> None:
         failed = [name for name in self.chosen if self.surroundings.disks[name].failed > self._before[name]]
         for name in failed:
-            await self._must_end(name)
+            await self._require_exit(name)
         for name in self.chosen:
-            await self.surroundings.disks[name].say("well")
+            await self.surroundings.disks[name].send_command("well")
         await self.recover()
 
-    async def _must_end(self, name: str) -> None:
+    async def _require_exit(self, name: str) -> None:
         process = self.cluster.nodes[name].process
         if process is None:
             return
@@ -210,13 +214,13 @@ class Damage(Fault):
     SECONDS = (4.0, 6.0)
 
     async def begin(self) -> str:
-        self._name = await self.surroundings.one()
+        self._name = await self.surroundings.pick_node()
         await self.cluster.kill([self._name])
-        path = self._chosen()
-        bit = _flip(path, self.random.random(), 1 << self.random.randrange(8))
+        path = self._choose_file()
+        offset = _flip_bit(path, self.random.random(), 1 << self.random.randrange(8))
         self.cluster.nodes[self._name].may_end = True
         await self.cluster.start(self._name)
-        return f"{self._name}: bit of byte {bit} in {path.name}"
+        return f"{self._name}: bit of byte {offset} in {path.name}"
 
     async def end(self) -> None:
         """Waits for the restarted node, which must either serve or exit and report the damage. It may also
@@ -224,17 +228,17 @@ class Damage(Fault):
         try:
             await self.cluster.wait_until_ready(self._name)
         except ClusterFailed:
-            said = await self.cluster.clear_away(self._name)
-            if said is None:
+            exit_note = await self.cluster.reap_if_exited(self._name)
+            if exit_note is None:
                 raise
             self.cluster.lost.add(self._name)
-            if "damaged" not in said:
-                raise ClusterFailed(f"a damaged node does not say so: {said}") from None
-            self.surroundings.notes.append(f"damage: {said}")
+            if "damaged" not in exit_note:
+                raise ClusterFailed(f"a damaged node does not say so: {exit_note}") from None
+            self.surroundings.notes.append(f"damage: {exit_note}")
         else:
             self.surroundings.notes.append(f"damage: {self._name} serves")
 
-    def _chosen(self) -> Path:
+    def _choose_file(self) -> Path:
         """Chooses the file to damage: a random non-empty RocksDB log or table file."""
         directory = self.cluster.nodes[self._name].data / "rocks"
         kinds = [
@@ -244,9 +248,9 @@ class Damage(Fault):
         return self.random.choice(self.random.choice([paths for paths in kinds if paths]))
 
 
-def _flip(path: Path, place: float, bit: int) -> int:
+def _flip_bit(path: Path, fraction: float, bit: int) -> int:
     data = bytearray(path.read_bytes())
-    at = int(place * len(data.rstrip(b"\0")))
-    data[at] ^= bit
+    offset = int(fraction * len(data.rstrip(b"\0")))
+    data[offset] ^= bit
     path.write_bytes(data)
-    return at
+    return offset

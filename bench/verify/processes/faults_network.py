@@ -8,7 +8,7 @@ from typing import ClassVar, Final
 
 import trio
 
-from quorate.bench.verify.processes.faults import Fault, Surroundings, fault, repeatedly
+from quorate.bench.verify.processes.faults import Fault, Surroundings, fault, repeat_until_cancelled
 from quorate.bench.verify.processes.network import CLIENTS, Rule
 
 Pairs = list[tuple[str, str]]
@@ -32,12 +32,12 @@ class _Partition(Fault):
         for rule in self.rules:
             rule.lift()
 
-    def shuffled(self) -> list[str]:
+    def shuffle_nodes(self) -> list[str]:
         """All nodes in random order."""
         return self.random.sample(self.cluster.names, len(self.cluster.names))
 
 
-def between(some: Iterable[str], others: Iterable[str]) -> Pairs:
+def pairs_between(some: Iterable[str], others: Iterable[str]) -> Pairs:
     """Returns the (sender, receiver) pairs, in both directions, between each node of ``some`` and each node
     of ``others``."""
     others = list(others)
@@ -51,16 +51,18 @@ class Halves(_Partition):
     NAME = "halves"
 
     async def begin(self) -> str:
-        few = self.surroundings.minority()
+        minority = self.surroundings.minority()
         if self.random.randrange(2):
-            few = list(dict.fromkeys([await self.surroundings.leading(), *few]))[: len(few)]
-        many = [name for name in self.cluster.names if name not in few]
-        self.cut(between(few, many))
+            minority = list(dict.fromkeys([await self.surroundings.find_top_leader(), *minority]))[
+                : len(minority)
+            ]
+        majority = [name for name in self.cluster.names if name not in minority]
+        self.cut(pairs_between(minority, majority))
         side = self.random.randrange(3)
         if side < 2:
-            self.cut(between([CLIENTS], (few, many)[side]))
+            self.cut(pairs_between([CLIENTS], (minority, majority)[side]))
         seen = ("see the majority", "see the minority", "see both")[side]
-        return f"{', '.join(few)} from the others; clients {seen}"
+        return f"{', '.join(minority)} from the others; clients {seen}"
 
 
 @fault
@@ -71,14 +73,14 @@ class MajorityRing(_Partition):
     NAME = "majority-ring"
 
     async def begin(self) -> str:
-        ring = self.shuffled()
+        ring = self.shuffle_nodes()
         size = len(ring)
         if size == 3:
             # A ring of three connects all of them, so cut two of them off from each other.
-            self.cut(between([ring[0]], [ring[2]]))
+            self.cut(pairs_between([ring[0]], [ring[2]]))
             return f"{' – '.join(ring)}"
-        for at, name in enumerate(ring):
-            near = {ring[(at + step) % size] for step in (-1, 0, 1)}
+        for index, name in enumerate(ring):
+            near = {ring[(index + step) % size] for step in (-1, 0, 1)}
             self.cut((other, name) for other in ring if other not in near)
         return f"{' – '.join(ring)} –"
 
@@ -90,9 +92,9 @@ class Bridge(_Partition):
     NAME = "bridge"
 
     async def begin(self) -> str:
-        middle, *rest = self.shuffled()
+        middle, *rest = self.shuffle_nodes()
         half = len(rest) // 2
-        self.cut(between(rest[:half], rest[half:]))
+        self.cut(pairs_between(rest[:half], rest[half:]))
         return f"{', '.join(rest[:half])} – {middle} – {', '.join(rest[half:])}"
 
 
@@ -103,13 +105,13 @@ class OneWay(_Partition):
     NAME = "one-way"
 
     async def begin(self) -> str:
-        one = await self.surroundings.one()
-        others = [name for name in self.cluster.names if name != one]
+        node = await self.surroundings.pick_node()
+        others = [name for name in self.cluster.names if name != node]
         if self.random.randrange(2):
-            self.cut((one, other) for other in others)
-            return f"no node hears {one}"
-        self.cut((other, one) for other in others)
-        return f"{one} hears no node"
+            self.cut((node, other) for other in others)
+            return f"no node hears {node}"
+        self.cut((other, node) for other in others)
+        return f"{node} hears no node"
 
 
 @fault
@@ -120,11 +122,11 @@ class CutClients(_Partition):
 
     async def begin(self) -> str:
         kept = self.random.choice((None, *self.cluster.names))
-        self.cut(between([CLIENTS], (name for name in self.cluster.names if name != kept)))
+        self.cut(pairs_between([CLIENTS], (name for name in self.cluster.names if name != kept)))
         return f"all but {kept}" if kept else "all"
 
 
-class _Repeated(_Partition):
+class _RepeatingFault(_Partition):
     """A fault that repeats an action."""
 
     def __init__(self, surroundings: Surroundings) -> None:
@@ -135,7 +137,7 @@ class _Repeated(_Partition):
         """Starts calling :meth:`once` repeatedly, with random pauses between ``shortest`` and ``longest``
         seconds."""
         pause = partial(self.random.uniform, shortest, longest)
-        self.surroundings.nursery.start_soon(repeatedly, self.once, pause, self._scope)
+        self.surroundings.nursery.start_soon(repeat_until_cancelled, self.once, pause, self._scope)
 
     def once(self) -> str:
         """The repeated action."""
@@ -147,16 +149,16 @@ class _Repeated(_Partition):
 
 
 @fault
-class Flapping(_Repeated):
+class Flapping(_RepeatingFault):
     """Cuts a node off and reconnects it, from several times a second to every few seconds."""
 
     NAME = "flapping"
     SECONDS = (5.0, 12.0)
 
     async def begin(self) -> str:
-        self._one = await self.surroundings.one()
+        self._node = await self.surroundings.pick_node()
         self.repeat(0.2, 2.0)
-        return self._one
+        return self._node
 
     def once(self) -> str:
         if self.rules:
@@ -164,23 +166,23 @@ class Flapping(_Repeated):
                 rule.lift()
             self.rules.clear()
         else:
-            self.cut(between([self._one], (name for name in self.cluster.names if name != self._one)))
+            self.cut(pairs_between([self._node], (name for name in self.cluster.names if name != self._node)))
         return ""
 
 
 @fault
-class Resets(_Repeated):
+class Resets(_RepeatingFault):
     """Resets all connections of a node, again and again."""
 
     NAME = "resets"
 
     async def begin(self) -> str:
-        self._one = await self.surroundings.one()
+        self._node = await self.surroundings.pick_node()
         self.repeat(0.3, 2.0)
-        return self._one
+        return self._node
 
     def once(self) -> str:
-        self.network.reset(self._one)
+        self.network.reset(self._node)
         return ""
 
 
@@ -208,7 +210,9 @@ class Narrow(Fault):
     SECONDS = (4.0, 12.0)
 
     async def begin(self) -> str:
-        self._names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
+        self._names = (
+            self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.pick_node()]
+        )
         for name in self._names:
             self.network.narrow(name, KILOBITS)
         return f"{', '.join(self._names)}: {KILOBITS} kbit/s"

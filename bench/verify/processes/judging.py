@@ -11,26 +11,26 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.bench.harness.launcher import bench_command, environment
+from quorate.bench.harness.launcher import bench_command, child_environment
 from quorate.bench.verify.checker.check import check
-from quorate.bench.verify.checker.page import page
+from quorate.bench.verify.checker.page import render_page
 from quorate.bench.verify.checker.record import HistoryFormatError, parse
 
 SECONDS: Final = 40.0
 MEMORY_MB: Final = 1024.0
-AT_A_TIME: Final = 2
+CONCURRENCY: Final = 2
 START_SECONDS: Final = 60.0
 """Additional time for reading the history, and for checks without a timeout of their own."""
 
 
 def judge(workloads: Sequence[str], directory: Path) -> dict[str, dict[str, Any]]:
     """The verdict on the history of each workload."""
-    with ThreadPoolExecutor(AT_A_TIME) as pool:
-        verdicts = pool.map(_judged, [directory / f"{name}.jsonl" for name in workloads])
+    with ThreadPoolExecutor(CONCURRENCY) as pool:
+        verdicts = pool.map(_judge_in_subprocess, [directory / f"{name}.jsonl" for name in workloads])
         return dict(zip(workloads, verdicts, strict=True))
 
 
-def _judged(path: Path) -> dict[str, Any]:
+def _judge_in_subprocess(path: Path) -> dict[str, Any]:
     began = time.monotonic()
     verdict: dict[str, Any] = {"verdict": "broken", "calls": 0, "unknown": 0, "text": ""}
     if not path.exists():
@@ -41,7 +41,7 @@ def _judged(path: Path) -> dict[str, Any]:
             capture_output=True,
             text=True,
             check=False,
-            env=environment(),
+            env=child_environment(),
             timeout=SECONDS + START_SECONDS,
         )
     except subprocess.TimeoutExpired:
@@ -63,7 +63,7 @@ def verdict_of(path: Path) -> dict[str, Any]:
         return {**answer, "verdict": "broken", "text": str(error)}
     worst = verdict.worst()
     if worst is not None:
-        path.with_suffix(".html").write_text(page(verdict, worst, path.stem), encoding="utf-8")
+        path.with_suffix(".html").write_text(render_page(verdict, worst, path.stem), encoding="utf-8")
     text = "" if worst is None else f"{worst.title}: {worst.reason}"
     return {**answer, "verdict": verdict.outcome, "text": text}
 

@@ -35,19 +35,19 @@ def check_host() -> None:
     if missing:
         raise CannotRun(f"not installed: {', '.join(missing)} (Debian: iproute2, iptables, util-linux)")
     name = f"{_PREFIX}{os.getpid()}-try"
-    made = _try("ip", "netns", "add", name)
-    if made is not None:
-        raise CannotRun(f"no network namespace can be made here: {made}")
+    add_error = _try_command("ip", "netns", "add", name)
+    if add_error is not None:
+        raise CannotRun(f"no network namespace can be made here: {add_error}")
     try:
         inside = ("nsenter", f"--net={_NAMESPACES / name}")
-        filtered = _try(*inside, "iptables", "-w", "-A", "INPUT", "-s", "10.0.0.1", "-j", "DROP")
-        if filtered is not None:
-            raise CannotRun(f"iptables does not work in a network namespace here: {filtered}")
+        filter_error = _try_command(*inside, "iptables", "-w", "-A", "INPUT", "-s", "10.0.0.1", "-j", "DROP")
+        if filter_error is not None:
+            raise CannotRun(f"iptables does not work in a network namespace here: {filter_error}")
     finally:
         _ip("netns", "del", name)
 
 
-def _try(*arguments: str) -> str | None:
+def _try_command(*arguments: str) -> str | None:
     """Runs a command. Returns None, or its last line of errors if it failed."""
     done = subprocess.run(arguments, capture_output=True, text=True, check=False)
     return None if done.returncode == 0 else done.stderr.strip().splitlines()[-1]
@@ -102,13 +102,13 @@ class Network:
         _ip("-n", hub, "link", "add", "bridge", "type", "bridge")
         _ip("-n", hub, "link", "set", "bridge", "up")
         for member in self.members:
-            own = self._name + member
-            _ip("netns", "add", own)
-            _ip("-n", own, "link", "add", "eth0", "type", "veth", "peer", "name", member, "netns", hub)
+            namespace = self._name + member
+            _ip("netns", "add", namespace)
+            _ip("-n", namespace, "link", "add", "eth0", "type", "veth", "peer", "name", member, "netns", hub)
             _ip("-n", hub, "link", "set", member, "master", "bridge", "up")
-            _ip("-n", own, "addr", "add", f"{self.address(member)}/24", "dev", "eth0")
-            _ip("-n", own, "link", "set", "lo", "up")
-            _ip("-n", own, "link", "set", "eth0", "up")
+            _ip("-n", namespace, "addr", "add", f"{self.address(member)}/24", "dev", "eth0")
+            _ip("-n", namespace, "link", "set", "lo", "up")
+            _ip("-n", namespace, "link", "set", "eth0", "up")
 
     def remove(self) -> None:
         """Removes the namespaces, with all that is in them."""

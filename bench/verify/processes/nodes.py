@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from quorate.bench.harness.launcher import COMMAND, environment, last_words
+from quorate.bench.harness.launcher import COMMAND, child_environment, last_words
 from quorate.bench.harness.launcher_async import reap, spawn
 from quorate.bench.verify.processes.network import CLIENTS, Network
 
@@ -120,16 +120,16 @@ class Cluster:
         process = self.nodes[name].process
         if process is None or process.stdout is None:
             raise ClusterFailed(f"{name} is not running")
-        said = b""
+        output = b""
         with trio.move_on_after(seconds):
-            while not said.startswith(b"ready: "):
+            while not output.startswith(b"ready: "):
                 data = await process.stdout.receive_some()
                 if not data:
-                    # Wait for the exit, or ``clear_away`` could mistake the node for a running one.
+                    # Wait for the exit, or ``reap_if_exited`` could mistake the node for a running one.
                     await process.wait()
                     raise ClusterFailed(f"{name} ended instead of serving: {self._last_words(name)}")
-                said += data
-        if not said.startswith(b"ready: "):
+                output += data
+        if not output.startswith(b"ready: "):
             raise ClusterFailed(f"{name} did not serve within {seconds:.0f} s")
 
     async def start_all(self, names: Sequence[str]) -> None:
@@ -154,7 +154,7 @@ class Cluster:
         await self.command("member", "remove", name)
         code = None
         with trio.move_on_after(TERM_SECONDS):
-            code = await self._ended(name)
+            code = await self._wait_for_exit(name)
         if code != 0:
             raise ClusterFailed(f"{name} was removed, and exited with code {code}: {self._last_words(name)}")
         await trio.to_thread.run_sync(partial(shutil.rmtree, self.nodes.pop(name).data))
@@ -184,21 +184,21 @@ class Cluster:
     async def command(self, *words: str) -> bytes:
         """Runs a ``quorate`` command in the clients' namespace, retries until it succeeds, and returns its
         output. The exit code for "not found" counts as success, since nothing is left to change."""
-        said = b""
+        last_error = b""
         with trio.move_on_after(COMMAND_SECONDS):
             while True:
-                ran = await trio.run_process(
+                result = await trio.run_process(
                     self.network.command(CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30"),
                     check=False,
                     capture_stdout=True,
                     capture_stderr=True,
-                    env=environment(),
+                    env=child_environment(),
                 )
-                if ran.returncode in (0, NOT_FOUND):
-                    return ran.stdout
-                said = ran.stderr.strip()
+                if result.returncode in (0, NOT_FOUND):
+                    return result.stdout
+                last_error = result.stderr.strip()
                 await trio.sleep(0.5)
-        raise ClusterFailed(f"quorate {' '.join(words)} does not end: {said.decode(errors='replace')}")
+        raise ClusterFailed(f"quorate {' '.join(words)} does not end: {last_error.decode(errors='replace')}")
 
     def _last_words(self, name: str) -> str:
         return last_words(self.nodes[name].log)
@@ -229,20 +229,20 @@ class Cluster:
         for name in names:
             self.signal(name, signal.SIGKILL)
         for name in names:
-            await self._ended(name)
+            await self._wait_for_exit(name)
 
     async def terminate(self, name: str) -> None:
         """Stops a node by SIGTERM. Raises :class:`ClusterFailed` if it does not stop, or reports an error."""
         self.signal(name, signal.SIGTERM)
         code = None
         with trio.move_on_after(TERM_SECONDS):
-            code = await self._ended(name)
+            code = await self._wait_for_exit(name)
         if code is None:
             raise ClusterFailed(f"{name} did not stop within {TERM_SECONDS:.0f} s of TERM")
         if code:
             raise ClusterFailed(f"{name} exited with code {code} after TERM: {self._last_words(name)}")
 
-    async def _ended(self, name: str) -> int | None:
+    async def _wait_for_exit(self, name: str) -> int | None:
         node = self.nodes[name]
         if node.process is None:
             return None
@@ -250,13 +250,13 @@ class Cluster:
         node.process = None
         return code
 
-    async def clear_away(self, name: str) -> str | None:
+    async def reap_if_exited(self, name: str) -> str | None:
         """If the node has exited by itself, reaps it so that it can be restarted, and returns a message with
         its exit code and last log line. Otherwise returns None."""
         node = self.nodes[name]
         if node.process is None or node.process.poll() is None:
             return None
-        code = await self._ended(name)
+        code = await self._wait_for_exit(name)
         return f"{name} exited unexpectedly with code {code}: {self._last_words(name)}"
 
     def tracebacks(self) -> list[str]:

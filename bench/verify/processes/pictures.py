@@ -59,15 +59,15 @@ class Gap:
 def gaps_of(outcome: Outcome) -> list[Gap]:
     """Returns the gaps of an episode. Ignores gaps after the cluster has healed and made progress, because
     the load stops then."""
-    found = []
-    over = outcome.healed + (outcome.progress_seconds or 0.0) if outcome.healed else float("inf")
+    gaps = []
+    load_end = outcome.healed + (outcome.progress_seconds or 0.0) if outcome.healed else float("inf")
     for sample in outcome.samples:
-        for whose, begin, end in sample["gaps"]:
-            if begin > over - 1.0:
+        for workload, begin, end in sample["gaps"]:
+            if begin > load_end - 1.0:
                 continue
-            at_work = [one for one in outcome.faults if one.begin < end and one.end + 1.0 > begin]
-            found.append(Gap(outcome.number, whose, begin - outcome.begin, end - begin, at_work))
-    return found
+            active_faults = [one for one in outcome.faults if one.begin < end and one.end + 1.0 > begin]
+            gaps.append(Gap(outcome.number, workload, begin - outcome.begin, end - begin, active_faults))
+    return gaps
 
 
 def colour(name: str) -> str:
@@ -75,11 +75,13 @@ def colour(name: str) -> str:
     return _HUES.get(name, "#666666")
 
 
-def _band(one: InjectedFault, x: float, width: float, y: float, height: float, *, opacity: float) -> str:
-    text = f"{one.name}: {one.text}, {one.end - one.begin:.1f} s"
+def _render_band(
+    fault: InjectedFault, x: float, width: float, y: float, height: float, *, opacity: float
+) -> str:
+    text = f"{fault.name}: {fault.text}, {fault.end - fault.begin:.1f} s"
     return (
         f'<rect x="{x:.1f}" y="{y}" width="{max(width, 1.5):.1f}" height="{height}" '
-        f'fill="{colour(one.name)}" fill-opacity="{opacity}"><title>{escape(text)}</title></rect>'
+        f'fill="{colour(fault.name)}" fill-opacity="{opacity}"><title>{escape(text)}</title></rect>'
     )
 
 
@@ -94,7 +96,7 @@ def overview(outcomes: Sequence[Outcome]) -> str:
     curves: list[list[tuple[float, float]]] = []
     for outcome in outcomes:
         bins = _bins(outcome, "writes", max(BIN_SECONDS, 1.5 / scale))
-        curves.append([(LEFT + (at + outcome.begin - begin) * scale, rate) for at, rate in bins])
+        curves.append([(LEFT + (offset + outcome.begin - begin) * scale, rate) for offset, rate in bins])
         top = max([top, *(rate for _, rate in bins)])
     for outcome in outcomes:
         x = LEFT + (outcome.begin - begin) * scale
@@ -104,12 +106,16 @@ def overview(outcomes: Sequence[Outcome]) -> str:
             f'<a href="#e{outcome.number}"><rect x="{x:.1f}" y="{TOP}" width="{width:.1f}" '
             f'height="{HEIGHT + 24}" fill="{shade}"><title>episode {outcome.number}</title></rect></a>'
         )
-        for one in outcome.faults:
-            at = LEFT + (one.begin - begin) * scale
-            parts.append(_band(one, at, (one.end - one.begin) * scale, TOP + HEIGHT + 4, 16, opacity=0.9))
-    parts += [_area(curve, top, "#30455c", 0.85) for curve in curves]
-    parts += _axis(top)
-    step = _step((end - begin) / 60)
+        for fault in outcome.faults:
+            fault_x = LEFT + (fault.begin - begin) * scale
+            parts.append(
+                _render_band(
+                    fault, fault_x, (fault.end - fault.begin) * scale, TOP + HEIGHT + 4, 16, opacity=0.9
+                )
+            )
+    parts += [_render_area(curve, top, "#30455c", 0.85) for curve in curves]
+    parts += _render_axis(top)
+    step = _tick_interval((end - begin) / 60)
     minute = 0.0
     while minute * 60 <= end - begin:
         x = LEFT + minute * 60 * scale
@@ -122,7 +128,7 @@ def overview(outcomes: Sequence[Outcome]) -> str:
     )
 
 
-def _step(length: float) -> float:
+def _tick_interval(length: float) -> float:
     return next((step for step in (0.5, 1, 2, 5, 10, 20, 60) if length / step <= 14), 120.0)
 
 
@@ -130,23 +136,23 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
     """Draws one episode as SVG: its read and write rates, its faults in lanes, and its gaps."""
     length = max(outcome.end - outcome.begin, 1.0)
     scale = (WIDTH - LEFT) / length
-    lanes = _lanes(outcome.faults)
+    lanes = _assign_lanes(outcome.faults)
     base = TOP + HEIGHT
     bottom = base + 8 + 15 * (max(lanes, default=-1) + 1)
     parts = []
-    for one, lane in zip(outcome.faults, lanes, strict=True):
-        x, width = LEFT + (one.begin - outcome.begin) * scale, (one.end - one.begin) * scale
-        parts.append(_band(one, x, width, TOP, HEIGHT, opacity=0.13))
-        parts.append(_band(one, x, width, base + 8 + 15 * lane, 13, opacity=0.9))
-        if width > 6 * len(one.name):
+    for fault, lane in zip(outcome.faults, lanes, strict=True):
+        x, width = LEFT + (fault.begin - outcome.begin) * scale, (fault.end - fault.begin) * scale
+        parts.append(_render_band(fault, x, width, TOP, HEIGHT, opacity=0.13))
+        parts.append(_render_band(fault, x, width, base + 8 + 15 * lane, 13, opacity=0.9))
+        if width > 6 * len(fault.name):
             parts.append(
                 f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
-                f"{escape(one.name)}</text>"
+                f"{escape(fault.name)}</text>"
             )
     reads, writes = (_bins(outcome, what, BIN_SECONDS) for what in ("reads", "writes"))
     top = max((rate for _, rate in (*reads, *writes)), default=0.0)
     for points, fill, opacity in ((writes, "#30455c", 0.75), (reads, "#8fb3d9", 0.75)):
-        parts.append(_area([(LEFT + at * scale, rate) for at, rate in points], top, fill, opacity))
+        parts.append(_render_area([(LEFT + at * scale, rate) for at, rate in points], top, fill, opacity))
     for gap in (gap for gap in gaps if gap.whose == ALL):
         x, width = LEFT + gap.at * scale, max(gap.seconds * scale, 1.5)
         parts.append(
@@ -159,19 +165,19 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
             f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP}" y2="{bottom}" stroke="#1b7f4b" '
             'stroke-dasharray="4 3"/>'
         )
-    parts += _axis(top)
+    parts += _render_axis(top)
     for second in range(0, int(length) + 1, 10):
         parts.append(f'<text x="{LEFT + second * scale:.1f}" y="{bottom + 12}">{second} s</text>')
     return f'<svg viewBox="0 0 {WIDTH} {bottom + 16}">{"".join(parts)}</svg>'
 
 
-def _lanes(faults: Sequence[InjectedFault]) -> list[int]:
+def _assign_lanes(faults: Sequence[InjectedFault]) -> list[int]:
     """A lane for each fault, so that none overlap."""
     ends: list[float] = []
     lanes = []
-    for one in faults:
-        lane = next((at for at, end in enumerate(ends) if end <= one.begin), len(ends))
-        ends[lane : lane + 1] = [one.end]
+    for fault in faults:
+        lane = next((at for at, end in enumerate(ends) if end <= fault.begin), len(ends))
+        ends[lane : lane + 1] = [fault.end]
         lanes.append(lane)
     return lanes
 
@@ -183,13 +189,13 @@ def _bins(outcome: Outcome, what: str, seconds: float) -> list[tuple[float, floa
     first = outcome.samples[0]["at"] - outcome.begin
     counts: dict[int, int] = {}
     for sample in outcome.samples:
-        at = int((sample["at"] - outcome.begin) / seconds)
-        counts[at] = counts.get(at, 0) + sample[what]
+        index = int((sample["at"] - outcome.begin) / seconds)
+        counts[index] = counts.get(index, 0) + sample[what]
     last = max(counts)
     return [(max(at * seconds, first), counts.get(at, 0) / seconds) for at in range(min(counts), last + 1)]
 
 
-def _area(points: Sequence[tuple[float, float]], top: float, fill: str, opacity: float) -> str:
+def _render_area(points: Sequence[tuple[float, float]], top: float, fill: str, opacity: float) -> str:
     if not points or not top:
         return ""
     base = TOP + HEIGHT
@@ -200,7 +206,7 @@ def _area(points: Sequence[tuple[float, float]], top: float, fill: str, opacity:
     )
 
 
-def _axis(top: float) -> list[str]:
+def _render_axis(top: float) -> list[str]:
     base = TOP + HEIGHT
     return [
         f'<line x1="{LEFT}" x2="{WIDTH}" y1="{base}" y2="{base}" stroke="#c3cad2"/>',

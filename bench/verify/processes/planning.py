@@ -21,7 +21,7 @@ SECONDS: Final = (60.0, 110.0)
 """The shortest and longest duration of an episode's load."""
 
 
-def possible() -> list[str]:
+def supported_faults() -> list[str]:
     """The names of the faults that this host supports."""
     return [name for name, kind in REGISTRY.items() if kind.STORE != SLOW or has_fuse()]
 
@@ -51,7 +51,7 @@ def _deal(
     dealt: list[type[Fault]] = []
     last: type[Fault] | None = None
     store: str | None = None
-    passed: list[type[Fault]] = []
+    skipped: list[type[Fault]] = []
     expected = 0.0
     # Limit the iterations, in case only faults that do not fit this episode are left.
     for _ in range(4 * len(faults) + 8):
@@ -61,7 +61,7 @@ def _deal(
             deck += random.sample(faults, len(faults))
         kind = deck.pop(0)
         if (kind.STORE and store and store != kind.STORE) or (kind.IS_LAST and last):
-            passed.append(kind)
+            skipped.append(kind)
             continue
         store = store or kind.STORE
         expected += sum(kind.SECONDS) / 2 + sum(CALM) / 2 + kind.OVERHEAD_SECONDS
@@ -69,5 +69,5 @@ def _deal(
             last = kind
         else:
             dealt.append(kind)
-    deck[:0] = passed
+    deck[:0] = skipped
     return [*dealt, last] if last else dealt

@@ -20,26 +20,26 @@ from quorate.router.client.client import Client, connect
 WRITERS: Final = 3
 """Clients that write to each group."""
 PAUSE: Final = 0.004
-LOOK_SECONDS: Final = 0.02
+POLL_SECONDS: Final = 0.02
 
 
 async def names_by_group(client: Client) -> dict[int, str]:
     """The name of one counter in each data group."""
-    found: dict[int, str] = {}
+    group_names: dict[int, str] = {}
     shard_map = await client.shard_map()
     groups = {group["group"] for group in (await client.status())["groups"]} - {0}
 
-    async def place(name: str) -> None:
+    async def locate_counter(name: str) -> None:
         await client.counter(name).add(1)
         answer = await client.admin("primitive-info", name)
-        found.setdefault(shard_map.group(answer["partitions"][0]["slot"]), name)
+        group_names.setdefault(shard_map.group(answer["partitions"][0]["slot"]), name)
 
     names = (f"probe {number}" for number in count(1))
-    while found.keys() < groups:
+    while group_names.keys() < groups:
         async with trio.open_nursery() as nursery:
             for name in islice(names, 4 * len(groups)):
-                nursery.start_soon(place, name)
-    return found
+                nursery.start_soon(locate_counter, name)
+    return group_names
 
 
 async def _write(client: Client, group: int, name: str) -> None:
@@ -50,7 +50,7 @@ async def _write(client: Client, group: int, name: str) -> None:
         await trio.sleep(PAUSE)
 
 
-async def _look(client: Client) -> None:
+async def _poll_leaders(client: Client) -> None:
     """Polls the cluster for its leaders, forever. The client reconnects to another node by itself if one was
     killed."""
     while True:
@@ -61,7 +61,7 @@ async def _look(client: Client) -> None:
                 _say(["leaders", leaders, time.monotonic()])
             except QuorateError:
                 pass  # No node is reachable at the moment.
-        await trio.sleep(LOOK_SECONDS)
+        await trio.sleep(POLL_SECONDS)
 
 
 def _say(line: list[object]) -> None:
@@ -88,7 +88,7 @@ async def _client(url: str, names: dict[int, str]) -> None:
 
 async def _observer(url: str) -> None:
     async with connect(url) as client:
-        await _look(client)
+        await _poll_leaders(client)
 
 
 if __name__ == "__main__":

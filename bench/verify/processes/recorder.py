@@ -34,17 +34,17 @@ class Counts:
     gaps: list[tuple[str, float, float]] = field(default_factory=list)
     """Gaps that have ended: workload or ``ALL``, beginning and end."""
 
-    def wrote(self, workload: str) -> None:
+    def record_write(self, workload: str) -> None:
         """Counts an acknowledged change, and records the gap that it ends, if any."""
         self.writes += 1
         now = time.monotonic()
-        for whose, least in ((ALL, GAP_SECONDS), (workload, WORKLOAD_GAP_SECONDS)):
-            before = self.written_at.get(whose, now)
-            if now - before > least:
-                self.gaps.append((whose, before, now))
-            self.written_at[whose] = now
+        for name, threshold in ((ALL, GAP_SECONDS), (workload, WORKLOAD_GAP_SECONDS)):
+            before = self.written_at.get(name, now)
+            if now - before > threshold:
+                self.gaps.append((name, before, now))
+            self.written_at[name] = now
 
-    def taken(self) -> dict[str, Any]:
+    def take_report(self) -> dict[str, Any]:
         """Returns the counts for the report, and resets them to 0."""
         answer = {
             "at": time.monotonic(),
@@ -108,7 +108,7 @@ class LiveRecorder(Recorder):
         if kind == "watch" or OPERATIONS[kind][op].is_query:
             self._counts.reads += 1
         else:
-            self._counts.wrote(self._workload)
+            self._counts.record_write(self._workload)
 
     def fail(self, process: str, error: object) -> None:
         super().fail(process, error)
@@ -121,7 +121,7 @@ class LiveRecorder(Recorder):
         self._counts.unknown += 1
         self.unknown += 1
 
-    def granted(self, grant: Held, kind: str, name: str) -> None:
+    def on_granted(self, grant: Held, kind: str, name: str) -> None:
         """Follows the lease of a grant until its release is acknowledged."""
         self._leases[kind, name, grant.token] = grant._lease
         self.follow(kind, name, grant.token, grant.remaining)

@@ -12,7 +12,7 @@ from html import escape
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.harness.pages import CSS, document
+from quorate.bench.harness.pages import CSS, render_document
 from quorate.bench.verify.processes.pictures import colour, episode_picture, gaps_of, overview
 from quorate.bench.verify.processes.recorder import ALL, GAP_SECONDS, WORKLOAD_GAP_SECONDS
 from quorate.bench.verify.processes.runner import InjectedFault, Outcome
@@ -54,14 +54,14 @@ def write_report(run: Run, directory: Path) -> None:
 
 def page(run: Run) -> str:
     """The report as HTML."""
-    parts = [_head(run), overview(run.outcomes), _legend(run.outcomes)]
-    pair = f"<div>{_matrix(run.outcomes)}</div><div>{_by_fault(run.outcomes)}</div>"
+    parts = [_render_head(run), overview(run.outcomes), _render_legend(run.outcomes)]
+    pair = f"<div>{_render_matrix(run.outcomes)}</div><div>{_render_gaps_by_fault(run.outcomes)}</div>"
     parts.append(f'<div class="pair">{pair}</div>')
-    parts += [part(run.outcomes) for part in (_slowest, _episodes, _verdicts)]
-    return document("Faults on real processes", CSS, "\n".join(parts))
+    parts += [part(run.outcomes) for part in (_render_longest_gaps, _render_episodes, _render_verdicts)]
+    return render_document("Faults on real processes", CSS, "\n".join(parts))
 
 
-def _head(run: Run) -> str:
+def _render_head(run: Run) -> str:
     outcomes = run.outcomes
     failed = [outcome for outcome in outcomes if not outcome.is_good]
     verdicts = Counter(one["verdict"] for outcome in outcomes for one in outcome.verdicts.values())
@@ -84,26 +84,26 @@ def _head(run: Run) -> str:
         ("longest gap", f"{worst:.1f} s"),
         ("slowest progress", f"{max(progress, default=0.0):.1f} s"),
     ]
-    shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles)
+    tiles_html = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles)
     facts = " · ".join(f"{escape(name)} {escape(value)}" for name, value in run.facts.items())
     state = "bad" if failed else "good"
-    said = f"Failed episodes: {len(failed)}" if failed else "No violation, no hang"
+    headline = f"Failed episodes: {len(failed)}" if failed else "No violation, no hang"
     return (
-        f'<h1>Faults on real processes <em class="{state}">{said}</em></h1>'
+        f'<h1>Faults on real processes <em class="{state}">{headline}</em></h1>'
         "<p>Real nodes in network namespaces of one host, each episode with a fresh cluster: load, "
         "faults, healing, and then progress and equal state are demanded and all histories judged. Begun "
         f"{run.began:%Y-%m-%d %H:%M} UTC, seed {run.seed}. {facts}</p>"
-        f'<div class="tiles">{shown}</div>'
+        f'<div class="tiles">{tiles_html}</div>'
     )
 
 
-def _legend(outcomes: Sequence[Outcome]) -> str:
+def _render_legend(outcomes: Sequence[Outcome]) -> str:
     names = sorted({one.name for outcome in outcomes for one in outcome.faults})
     marks = "".join(f'<span><i style="background:{colour(name)}"></i>{escape(name)}</span>' for name in names)
     return f'<div class="legend">{marks}</div>'
 
 
-def _matrix(outcomes: Sequence[Outcome]) -> str:
+def _render_matrix(outcomes: Sequence[Outcome]) -> str:
     cells: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)
     workloads: dict[str, None] = {}
     for outcome in outcomes:
@@ -115,7 +115,7 @@ def _matrix(outcomes: Sequence[Outcome]) -> str:
     head = "".join(f"<th>{escape(workload)}</th>" for workload in workloads)
     rows = [
         f'<tr><th><i style="background:{colour(name)}"></i>{escape(name)}</th>'
-        + "".join(_cell(cells[name, workload]) for workload in workloads)
+        + "".join(_render_cell(cells[name, workload]) for workload in workloads)
         + "</tr>"
         for name in names
     ]
@@ -126,7 +126,7 @@ def _matrix(outcomes: Sequence[Outcome]) -> str:
     )
 
 
-def _cell(counts: Counter[str]) -> str:
+def _render_cell(counts: Counter[str]) -> str:
     if not counts:
         return "<td></td>"
     others = [f"{count} {verdict}" for verdict, count in counts.items() if verdict != "valid"]
@@ -135,21 +135,21 @@ def _cell(counts: Counter[str]) -> str:
     return f'<td class="{state}">{escape(text)}</td>'
 
 
-def _by_fault(outcomes: Sequence[Outcome]) -> str:
-    found: dict[tuple[str, bool], list[float]] = defaultdict(list)
+def _render_gaps_by_fault(outcomes: Sequence[Outcome]) -> str:
+    gap_seconds: dict[tuple[str, bool], list[float]] = defaultdict(list)
     times: Counter[str] = Counter()
     for outcome in outcomes:
         times.update(one.name for one in outcome.faults)
         for gap in gaps_of(outcome):
             # Of two simultaneous faults either may be the cause, so only single ones count.
             if len(gap.faults) == 1:
-                found[gap.faults[0].name, gap.whose == ALL].append(gap.seconds)
+                gap_seconds[gap.faults[0].name, gap.whose == ALL].append(gap.seconds)
     rows = []
     for name in sorted(times):
         cells = f'<th><i style="background:{colour(name)}"></i>{escape(name)}</th><td>{times[name]}</td>'
         for is_all in (True, False):
-            gaps = sorted(found[name, is_all])
-            cells += f"<td>{len(gaps)}</td><td>{_middle(gaps)}</td><td>{_longest(gaps)}</td>"
+            gaps = sorted(gap_seconds[name, is_all])
+            cells += f"<td>{len(gaps)}</td><td>{_format_median(gaps)}</td><td>{_format_longest(gaps)}</td>"
         rows.append(f"<tr>{cells}</tr>")
     return (
         "<h2>Gaps by fault</h2><p>Times without an acknowledged write while that fault alone was at work: of "
@@ -161,20 +161,20 @@ def _by_fault(outcomes: Sequence[Outcome]) -> str:
     )
 
 
-def _middle(values: Sequence[float]) -> str:
+def _format_median(values: Sequence[float]) -> str:
     return f"{values[len(values) // 2]:.2f}" if values else "–"
 
 
-def _longest(values: Sequence[float]) -> str:
+def _format_longest(values: Sequence[float]) -> str:
     return f"{values[-1]:.2f}" if values else "–"
 
 
-def _slowest(outcomes: Sequence[Outcome]) -> str:
+def _render_longest_gaps(outcomes: Sequence[Outcome]) -> str:
     gaps = sorted((gap for one in outcomes for gap in gaps_of(one)), key=lambda gap: -gap.seconds)
     rows = [
         f'<tr><td><a href="#e{gap.episode}">{gap.episode}</a></td><td>{gap.at:.1f}</td>'
         f'<td>{gap.seconds:.2f}</td><td class="text">{escape(gap.whose)}</td>'
-        f'<td class="text">{_faults(gap.faults)}</td></tr>'
+        f'<td class="text">{_format_faults(gap.faults)}</td></tr>'
         for gap in gaps[:GAPS_SHOWN]
     ]
     return (
@@ -184,24 +184,24 @@ def _slowest(outcomes: Sequence[Outcome]) -> str:
     )
 
 
-def _faults(faults: Iterable[InjectedFault]) -> str:
+def _format_faults(faults: Iterable[InjectedFault]) -> str:
     shown = "; ".join(f"{one.name} ({one.text}), {one.end - one.begin:.1f} s" for one in faults)
     return escape(shown) or "none"
 
 
-def _episodes(outcomes: Sequence[Outcome]) -> str:
+def _render_episodes(outcomes: Sequence[Outcome]) -> str:
     parts = [
         "<h2>Each episode</h2><p>Acknowledged writes (dark) and reads (light) a second; faults as "
         "bands; gaps in red below; the dashed line is the healing.</p>"
     ]
     for outcome in outcomes:
         state = "good" if outcome.is_good else "bad"
-        said = "good" if outcome.is_good else "; ".join(outcome.problems)
+        summary = "good" if outcome.is_good else "; ".join(outcome.problems)
         notes = "".join(f"<li>{escape(note)}</li>" for note in outcome.notes)
         kept = f" Kept in <code>{escape(outcome.kept)}</code>." if outcome.kept else ""
         parts.append(
             f'<section id="e{outcome.number}"><h3>{outcome.number} · {outcome.nodes} nodes · seed '
-            f'{escape(outcome.seed)} <em class="{state}">{escape(said[:400])}</em></h3>{kept}'
+            f'{escape(outcome.seed)} <em class="{state}">{escape(summary[:400])}</em></h3>{kept}'
             f"{episode_picture(outcome, gaps_of(outcome))}"
             + (f"<ul>{notes}</ul>" if notes else "")
             + "</section>"
@@ -209,14 +209,14 @@ def _episodes(outcomes: Sequence[Outcome]) -> str:
     return "\n".join(parts)
 
 
-def _verdicts(outcomes: Sequence[Outcome]) -> str:
+def _render_verdicts(outcomes: Sequence[Outcome]) -> str:
     rows = [
-        f"<tr><td>{outcome.number}</td><th>{escape(workload)}</th><td>{one['calls']:,}</td>"
-        f"<td>{one['unknown']}</td>"
-        f'<td class="{_STATES.get(one["verdict"], "open")}">{escape(one["verdict"])}</td>'
-        f'<td>{one["seconds"]:.1f}</td><td class="text">{escape(one["text"][:300])}</td></tr>'
+        f"<tr><td>{outcome.number}</td><th>{escape(workload)}</th><td>{verdict['calls']:,}</td>"
+        f"<td>{verdict['unknown']}</td>"
+        f'<td class="{_STATES.get(verdict["verdict"], "open")}">{escape(verdict["verdict"])}</td>'
+        f'<td>{verdict["seconds"]:.1f}</td><td class="text">{escape(verdict["text"][:300])}</td></tr>'
         for outcome in outcomes
-        for workload, one in outcome.verdicts.items()
+        for workload, verdict in outcome.verdicts.items()
     ]
     return (
         "<h2>Verdict of each history</h2><details open><summary>all</summary><table><tr><th>episode</th>"

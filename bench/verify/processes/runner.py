@@ -31,10 +31,10 @@ from typing import Any, Final
 
 import trio
 
-from quorate.bench.harness.arguments import listed, show
+from quorate.bench.harness.arguments import make_list_parser, show
 from quorate.bench.harness.launcher import bench_command
 from quorate.bench.harness.launcher_async import lines, running
-from quorate.bench.harness.program import FAILURES, causes
+from quorate.bench.harness.program import EXPECTED_ERRORS, leaf_errors
 from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.nodes import ClusterFailed
@@ -47,8 +47,8 @@ _EXIT_SECONDS: Final = 10.0
 
 def workloads(text: str) -> list[str]:
     """Parses ``--workloads``. ``map`` also stands for ``register``, which uses the entries of maps."""
-    found = listed([*RUNNABLE, "map"], "workload")(text)
-    return list(dict.fromkeys("register" if name == "map" else name for name in found))
+    names = make_list_parser([*RUNNABLE, "map"], "workload")(text)
+    return list(dict.fromkeys("register" if name == "map" else name for name in names))
 
 
 @dataclass
@@ -92,14 +92,14 @@ class Outcome:
 
 
 @contextmanager
-def judged(outcome: Outcome, directory: Path) -> Iterator[None]:
+def judge_afterwards(outcome: Outcome, directory: Path) -> Iterator[None]:
     """Records the errors of a block as problems, and then judges the histories in ``directory``."""
     outcome.begin = time.monotonic()
     try:
         yield
     except* Exception as group:
-        for error in causes(group):
-            is_expected = isinstance(error, FAILURES)
+        for error in leaf_errors(group):
+            is_expected = isinstance(error, EXPECTED_ERRORS)
             outcome.problems.append(str(error) if is_expected else "".join(traceback.format_exception(error)))
     outcome.end = time.monotonic()
     for texts in (outcome.problems, outcome.notes):  # The report may be read on another host.

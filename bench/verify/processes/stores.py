@@ -50,7 +50,7 @@ class Disk:
         """Frees the disk."""
         (self._mount / FILLER).unlink()
 
-    async def say(self, line: str) -> None:
+    async def send_command(self, line: str) -> None:
         """Sends a command to the file system, see ``slowfs``."""
         if self._process is None or self._process.stdin is None:
             raise ClusterFailed("this disk has no syncs that can be set")
@@ -74,20 +74,20 @@ async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, D
     mounts: list[Path] = []
     try:
         async with trio.open_nursery() as nursery:
-            made: dict[str, Disk] = {}
+            disks_by_node: dict[str, Disk] = {}
             for name, node in cluster.nodes.items():
                 # The node makes its own directory on that disk.
                 mount = cluster.directory / f"disk-{name}"
                 mount.mkdir()
                 if kind == SMALL:
                     run(["mount", "-t", "tmpfs", "-o", f"size={SMALL_MEBIBYTES}m", "tmpfs", str(mount)])
-                    made[name] = Disk(mount)
+                    disks_by_node[name] = Disk(mount)
                 else:
-                    made[name] = await _slow(cluster, name, mount, nursery)
+                    disks_by_node[name] = await _mount_slow_disk(cluster, name, mount, nursery)
                 mounts.append(mount)
                 node.data = mount / "data"
             try:
-                yield made
+                yield disks_by_node
             finally:
                 await cluster.end()
                 if kind == SMALL:
@@ -98,7 +98,7 @@ async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, D
         _unmount(mounts)
 
 
-async def _slow(cluster: Cluster, name: str, mount: Path, nursery: trio.Nursery) -> Disk:
+async def _mount_slow_disk(cluster: Cluster, name: str, mount: Path, nursery: trio.Nursery) -> Disk:
     directory = cluster.directory / f"disk-of-{name}"
     directory.mkdir()
     log = cluster.directory / f"disk-{name}.log"

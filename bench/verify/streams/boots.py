@@ -36,7 +36,7 @@ PEER_PORT: Final = 7401
 STOP_MS: Final = 3000
 """The longest time that a node may take to stop after it is asked to."""
 
-LOOKS_MAX: Final = 100_000
+CLOCK_READS_MAX: Final = 100_000
 """The maximum number of clock reads within one simulated millisecond. More reads mean that the process is
 spinning."""
 
@@ -44,7 +44,7 @@ WHO: Final[ContextVar[str]] = ContextVar("WHO", default="-")
 """The name of the running process, for its log lines."""
 
 
-class PatientClock:
+class SpinGuardClock:
     """The clock of a process. Reading it too often in one millisecond raises an error, because the process is
     spinning."""
 
@@ -52,14 +52,14 @@ class PatientClock:
         self._heap: Final = heap
         self._clock: Final = clock
         self._name: Final = name
-        self._looked_ms = -1
-        self._looks = 0
+        self._last_read_ms = -1
+        self._reads = 0
 
     def monotonic_ms(self) -> int:
         now_ms = self._heap.now_ms
-        self._looks = self._looks + 1 if now_ms == self._looked_ms else 0
-        self._looked_ms = now_ms
-        if self._looks > LOOKS_MAX:
+        self._reads = self._reads + 1 if now_ms == self._last_read_ms else 0
+        self._last_read_ms = now_ms
+        if self._reads > CLOCK_READS_MAX:
             raise InvariantViolation(f"{self._name} spins")
         return self._clock.monotonic_ms()
 
@@ -126,7 +126,7 @@ class _Store(SimStore):
         self._platform: Final = platform
 
     def write(self, batch: Batch) -> bool:
-        self._platform.require()
+        self._platform.require_alive()
         return super().write(batch)
 
 
@@ -154,11 +154,11 @@ class SimPlatform:
         self._heap: Final = heap
         self._disk: Final = disk
         self._record: Final = record
-        self._clock: Final = PatientClock(heap, clock, host.name)
+        self._clock: Final = SpinGuardClock(heap, clock, host.name)
         self._wrote: Final = wrote
         self._sync_ms: Final = sync_ms
 
-    def require(self) -> None:
+    def require_alive(self) -> None:
         """Raises :class:`ProcessDead` if the process is dead."""
         if self.is_dead:
             raise ProcessDead
@@ -170,13 +170,13 @@ class SimPlatform:
             self.syncer.stop()
 
     def monotonic_ms(self) -> int:
-        self.require()
+        self.require_alive()
         return self._clock.monotonic_ms()
 
     unix_ms = monotonic_ms
 
     def monotonic_us(self) -> int:
-        self.require()
+        self.require_alive()
         return self._clock.monotonic_us()
 
     def cpu_ms(self) -> int:
@@ -214,7 +214,7 @@ class Boot:
     """One process of a node, from its start until it is stopped, is killed, or fails."""
 
     def __init__(
-        self, name: str, platform: SimPlatform, config: NodeConfig, said: Callable[[str, str], None]
+        self, name: str, platform: SimPlatform, config: NodeConfig, trace: Callable[[str, str], None]
     ) -> None:
         self.name: Final = name
         self.platform: Final = platform
@@ -223,7 +223,7 @@ class Boot:
         self.failure: NodeFailed | None = None
         """The error with which the node stopped by itself, or None."""
         self._config: Final = config
-        self._said: Final = said
+        self._trace: Final = trace
         self._scope: Final = trio.CancelScope()
 
     async def run(self, ended: Callable[[Boot], None]) -> None:
@@ -248,7 +248,7 @@ class Boot:
 
     def stop(self) -> None:
         """Stops the node, as SIGTERM does."""
-        self._said(self.name, "is told to stop")
+        self._trace(self.name, "is told to stop")
         self._scope.cancel()
 
     def die(self) -> None:

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import trio
 
 from quorate.bench.verify.checker.record import Recorder
-from quorate.bench.verify.streams.boots import CLIENT_PORT, WHO, PatientClock
+from quorate.bench.verify.streams.boots import CLIENT_PORT, WHO, SpinGuardClock
 from quorate.bench.verify.streams.internet import Internet
 from quorate.bench.verify.streams.schedule import TrioHeap
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
@@ -28,9 +28,9 @@ from quorate.router.links.link import ByteLink, SocketLink
 
 T = TypeVar("T")
 EARLY_MS: Final = 2
-IMPATIENCE: Final = 8
+EARLY_CANCEL_ONE_IN: Final = 8
 """One in this many calls with a timeout is cancelled long before that timeout."""
-PATIENT_MS: Final = 100
+EARLY_CANCEL_MIN_MS: Final = 100
 """Calls with a shorter timeout than this are never cancelled early."""
 
 
@@ -48,7 +48,7 @@ class StreamRuntime(TrioRuntime):
         return self._heap.now_ms
 
     async def within(self, limit_ms: int, call: Callable[[], Awaitable[T]]) -> T:
-        if limit_ms >= PATIENT_MS and not self.random.randrange(IMPATIENCE):
+        if limit_ms >= EARLY_CANCEL_MIN_MS and not self.random.randrange(EARLY_CANCEL_ONE_IN):
             limit_ms = self.random.choice((0, 1, 3, 6, 10, 20))
         return await super().within(limit_ms, call)
 
@@ -88,7 +88,7 @@ class ClientProcess:
         known = [f"n{node}:{CLIENT_PORT}" for node in range(1, nodes + 1)]
         self._addresses: Final = random.sample(known, random.randint(1, len(known)))
         self._history: Final = history
-        self._patient: Final = PatientClock(heap, self._clock, self.name)
+        self._guarded_clock: Final = SpinGuardClock(heap, self._clock, self.name)
 
     async def run(self, body: Callable[[Client, Openers], Awaitable[None]]) -> None:
         """Connects, runs ``body`` with the client, and disconnects, unless the process dies before."""
@@ -100,21 +100,21 @@ class ClientProcess:
                 self._dial,
                 session_timeout=self._timeout_ms / 1000,
                 name=self.name,
-                clock=self._patient.monotonic_ms,
+                clock=self._guarded_clock.monotonic_ms,
                 random=self._session,
             ) as client:
                 self.openers = client
                 if self._history is not None:
                     recorder, names = self._history
-                    granted = partial(self._granted, recorder)
+                    granted = partial(self._on_granted, recorder)
                     self.openers = RecordingClient(
                         client.namespace, client, recorder, client=self.name, names=names, granted=granted
                     )
                 await body(client, self.openers)
         self.has_ended = True
         if self.host.sockets:
-            left = ", ".join(socket.name for socket in self.host.sockets.values())
-            raise InvariantViolation(f"{self.name} has ended and left open {left}")
+            open_sockets = ", ".join(socket.name for socket in self.host.sockets.values())
+            raise InvariantViolation(f"{self.name} has ended and left open {open_sockets}")
         self._trace(self.name, "is gone")
 
     def die(self, *, silently: bool) -> None:
@@ -123,7 +123,7 @@ class ClientProcess:
         self._internet.kill(self.host, silently=silently)
         self._scope.cancel()
 
-    def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
+    def _on_granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
         recorder.follow(kind, name, grant.token, lambda: grant.remaining() * PPM / self._clock.rate_ppm)
         self._record_expiry(recorder, grant, kind, name)
 

@@ -50,7 +50,7 @@ class StreamCluster(Target):
         """Overrides for fields of each node's configuration."""
         self._groups: Final = groups
         self._replicas: Final = replicas
-        self._settings: Final = _settings(seed.stream("settings"))
+        self._settings: Final = _draw_settings(seed.stream("settings"))
         self._records: Final = {
             node: Record(seed.stream(f"store/{node}").randbytes(16)) for node in self.nodes
         }
@@ -71,7 +71,7 @@ class StreamCluster(Target):
             record=self._records[node],
             clock=self.clocks[node],
             random=self.seed.stream(f"boot/{node}/{self.boots}"),
-            wrote=lambda batch: self.ledgers.wrote(self.disks[node].live, batch),
+            wrote=lambda batch: self.ledgers.check_batch(self.disks[node].live, batch),
             sync_ms=self.sync_ms[node],
         )
         config = config_of(
@@ -80,15 +80,15 @@ class StreamCluster(Target):
         boot = Boot(name, platform, replace(config, **self.config), self.trace)
         self.up[node] = boot
         self.trace(name, f"starts as boot {self.boots}")
-        self.nursery.start_soon(boot.run, partial(self._ended, node))
+        self.nursery.start_soon(boot.run, partial(self._on_boot_ended, node))
 
     def crash(self, node: NodeId) -> None:
         """Kills the process; half of the time the whole host, so that its sockets are never closed."""
         boot = self.up.pop(node)
         boot.die()
-        silently = self._losses.randrange(2) > 0
+        silently = self._crash_random.randrange(2) > 0
         self.internet.kill(self.hosts[node], silently=silently)
-        kept, count = self.disks[node].crash(self._losses)
+        kept, count = self.disks[node].crash(self._crash_random)
         how = "with its host" if silently else "alone"
         self.trace(f"n{node}", f"dies {how}, {kept} of {count} unsynced batches survive")
         self.heap.after(STOP_MS, partial(self._expect_end, boot))
@@ -103,7 +103,7 @@ class StreamCluster(Target):
         if not boot.has_ended:
             raise InvariantViolation(f"{boot.name} still runs {STOP_MS} ms after it was stopped or killed")
 
-    def _ended(self, node: NodeId, boot: Boot) -> None:
+    def _on_boot_ended(self, node: NodeId, boot: Boot) -> None:
         """Cleans up after a node's process has ended. Does nothing if it was killed, because ``crash`` has
         already cleaned up."""
         if self.up.get(node) is not boot:
@@ -113,11 +113,11 @@ class StreamCluster(Target):
         if boot.failure is None:
             self.trace(boot.name, "has stopped")
         else:
-            kept, count = self.disks[node].crash(self._losses)
+            kept, count = self.disks[node].crash(self._crash_random)
             self.trace(boot.name, f"{boot.failure}; {kept} of {count} unsynced batches survive")
         if host.sockets or host.listeners:
-            left = [*(socket.name for socket in host.sockets.values()), *map(str, host.listeners)]
-            raise InvariantViolation(f"{boot.name} has ended and left open {', '.join(left)}")
+            still_open = [*(socket.name for socket in host.sockets.values()), *map(str, host.listeners)]
+            raise InvariantViolation(f"{boot.name} has ended and left open {', '.join(still_open)}")
         self.internet.kill(host, silently=False)
         if boot.failure is not None and self.restarts_failed:
             self.restart(node)
@@ -160,17 +160,17 @@ class StreamCluster(Target):
     def positions(self, group: GroupId) -> set[tuple[int, int]]:
         """Returns the distinct (applied index, state hash) pairs that the group's replicas have written. A
         replica that has not applied its whole log gives (-1, node)."""
-        found = set()
+        positions = set()
         for node, disk in self.disks.items():
             image = disk.live
             if group not in image.replicas:
                 continue
             applied = image.applied[group][0]
             if applied == image.log(group).last_index():
-                found.add((int(applied), image.state(group, image.replicas[group].epoch).sum))
+                positions.add((int(applied), image.state(group, image.replicas[group].epoch).sum))
             else:
-                found.add((-1, int(node)))
-        return found
+                positions.add((-1, int(node)))
+        return positions
 
     def _all_groups(self) -> list[GroupId]:
         return sorted({group for disk in self.disks.values() for group in disk.live.replicas})
@@ -185,7 +185,7 @@ class StreamCluster(Target):
         return f"applied and hashes: {groups}\nsockets: {open_sockets}"
 
 
-def _settings(random: Random) -> EngineSettings:
+def _draw_settings(random: Random) -> EngineSettings:
     """Draws the engine's settings. Half of the runs get small limits, so that logs are truncated and
     snapshots sent within seconds."""
     if random.random() < 0.5:

@@ -12,17 +12,17 @@ from typing import Final
 
 from quorate.bench.verify.streams.cluster import StreamCluster
 from quorate.bench.verify.world.faults import KINDS as OF_THE_WORLD
-from quorate.bench.verify.world.faults import Course, Kind, Nodes, one_node, one_pick
+from quorate.bench.verify.world.faults import Course, Kind, Nodes, draw_node, draw_pick
 from quorate.bench.verify.world.target import Details
 
-_INSIDE: Final = frozenset(
+_UNSUPPORTED: Final = frozenset(
     {"freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst", "clock_jump"}
 )
 """Fault kinds that this tier omits: those that freeze one process or inject a failure inside it, which a
 shared event loop cannot do, and those that break the assumptions of leases."""
 
 
-def _silence(random: Random, nodes: Nodes) -> Details:
+def _draw_silence(random: Random, nodes: Nodes) -> Details:
     return {"pick": random.randrange(1000), "tells": random.random() < 0.5}
 
 
@@ -34,18 +34,18 @@ def _reset(cluster: StreamCluster, details: Details) -> Course:
 def _lose(cluster: StreamCluster, details: Details) -> Course:
     """Silences a connection. Half of the time both ends are notified later; otherwise they must find out by
     themselves."""
-    tell = cluster.internet.lose(details["pick"])
-    if tell is not None and details["tells"]:
+    notify = cluster.internet.lose(details["pick"])
+    if notify is not None and details["tells"]:
         yield None
-        tell()
+        notify()
 
 
 def _refuse_dials(cluster: StreamCluster, details: Details) -> Course:
     name = f"n{details['node']}"
-    cluster.say(f"{name} refuses connections")
+    cluster.trace_fault(f"{name} refuses connections")
     cluster.internet.refuse(name, 1)
     yield None
-    cluster.say(f"{name} takes connections again")
+    cluster.trace_fault(f"{name} takes connections again")
     cluster.internet.refuse(name, -1)
 
 
@@ -59,11 +59,11 @@ def _stop(cluster: StreamCluster, details: Details) -> Course:
 
 
 DEFINITIONS: Final = {
-    **{name: kind for name, kind in OF_THE_WORLD.items() if name not in _INSIDE},
-    "reset": Kind(one_pick, _reset),
-    "silence": Kind(_silence, _lose),
-    "refuse_dials": Kind(one_node, _refuse_dials),
-    "stop": Kind(one_node, _stop),
+    **{name: kind for name, kind in OF_THE_WORLD.items() if name not in _UNSUPPORTED},
+    "reset": Kind(draw_pick, _reset),
+    "silence": Kind(_draw_silence, _lose),
+    "refuse_dials": Kind(draw_node, _refuse_dials),
+    "stop": Kind(draw_node, _stop),
 }
 KINDS: Final = tuple(DEFINITIONS)
 """The names of all fault kinds. By default, a run draws from all of them."""

@@ -24,7 +24,7 @@ from quorate.bench.verify.world.network import Weather
 
 RESEND_MS: Final = 200
 """The delay of a retransmission. It is also the longest delay before data flows again after a cut heals."""
-SYN_AGAIN_MS: Final = 250
+SYN_RETRY_MS: Final = 250
 """The delay between attempts to reach a host that does not answer."""
 _PER_MILLE: Final = 1000
 _FIRST_DESCRIPTOR: Final = 1 << 24
@@ -73,7 +73,7 @@ class Host:
         self.listeners: Final[dict[int, SimListener]] = {}
         self.is_dead = False
 
-    def poller(self) -> SimPoller:
+    def new_poller(self) -> SimPoller:
         return SimPoller(self.sockets, self._internet.random)
 
     def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
@@ -142,7 +142,7 @@ class Internet:
         """Names of dead hosts: connecting to them gets no answer at all."""
         self._refusing: Final[dict[str, int]] = {}
         self._pairs: Final[list[tuple[SimSocket, SimSocket]]] = []
-        self._made = 0
+        self._connection_count = 0
 
     def host(self, name: str) -> Host:
         """Adds the host of a new boot."""
@@ -182,14 +182,14 @@ class Internet:
                     if socket.route is route:
                         self.heap.after(self.random.randint(0, RESEND_MS), socket.advance)
 
-    def refuse(self, name: str, by: int) -> None:
+    def refuse(self, name: str, delta: int) -> None:
         """Makes a host refuse connections (1), or undoes that (-1)."""
-        self._refusing[name] = self._refusing.get(name, 0) + by
+        self._refusing[name] = self._refusing.get(name, 0) + delta
 
     def reset(self, pick: int, name: str | None = None) -> None:
         """Resets a connection at both ends. ``pick`` selects it among all open connections, or among those of
         the host ``name``."""
-        pair = self._some_pair(pick, name)
+        pair = self._pick_connection(pick, name)
         if pair is not None:
             self.trace("fault", f"resets {pair[0].name}")
             self._break(pair)
@@ -203,7 +203,7 @@ class Internet:
     def lose(self, pick: int) -> Callable[[], None] | None:
         """Silences a connection, chosen by ``pick``: nothing arrives any more, and neither end is notified.
         Returns a function that notifies both."""
-        pair = self._some_pair(pick)
+        pair = self._pick_connection(pick)
         if pair is None:
             return None
         self.trace("fault", f"silences {pair[0].name}")
@@ -211,7 +211,7 @@ class Internet:
             socket.lose()
         return partial(self._break, pair)
 
-    def _some_pair(self, pick: int, name: str | None = None) -> tuple[SimSocket, SimSocket] | None:
+    def _pick_connection(self, pick: int, name: str | None = None) -> tuple[SimSocket, SimSocket] | None:
         pairs = [
             pair
             for pair in self._open_pairs()
@@ -229,38 +229,42 @@ class Internet:
 
     def route(self, source: str, target: str) -> Route:
         """The route from one name to another."""
-        found = self._routes.get((source, target))
-        if found is None:
-            found = self._routes[source, target] = Route(
+        route = self._routes.get((source, target))
+        if route is None:
+            route = self._routes[source, target] = Route(
                 source, target, self.heap, self.trace, delay_ms=self.delay_ms, silent=self._silent
             )
-        return found
+        return route
 
     # --- Connections ----------------------------------------------------------------------------------
 
     async def dial(self, source: Host, name: str, port: int) -> SimStream:
         """Connects from a host to a port at a name. Raises ``OSError``."""
         out, back = self.route(source.name, name), self.route(name, source.name)
-        await self._cross(out, name)
+        await self._deliver_packet(out, name)
         if source.is_dead:
             raise OSError(errno.ENETDOWN, os.strerror(errno.ENETDOWN))
         target = self._hosts.get(name)
         listener = target.listeners.get(port) if target is not None else None
         if target is None or listener is None or self._refusing.get(name, 0) > 0:
             self.trace("net", f"{source.name} is refused by {name}:{port}")
-            await self._cross(back, source.name)
+            await self._deliver_packet(back, source.name)
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
-        self._made += 1
-        near, far = self._pair(source, target, port, f"{source.name}>{name}#{self._made}")
+        self._connection_count += 1
+        near, far = self._make_socket_pair(
+            source, target, port, f"{source.name}>{name}#{self._connection_count}"
+        )
         listener.offer(SimStream(far))
         try:
-            await self._cross(back, source.name)
+            await self._deliver_packet(back, source.name)
         except BaseException:
             near.close()
             raise
         return SimStream(near)
 
-    def _pair(self, source: Host, target: Host, port: int, name: str) -> tuple[SimSocket, SimSocket]:
+    def _make_socket_pair(
+        self, source: Host, target: Host, port: int, name: str
+    ) -> tuple[SimSocket, SimSocket]:
         shape = self.shape or Shape.draw(self.random)
         self.trace("net", f"{name} is made, {shape}")
         near = SimSocket(
@@ -274,11 +278,11 @@ class Internet:
         )
         far = SimSocket(
             source.name,
-            40_000 + self._made,
+            40_000 + self._connection_count,
             self.route(target.name, source.name),
             shape=shape,
             random=self.random,
-            name=f"{target.name}<{source.name}#{self._made}",
+            name=f"{target.name}<{source.name}#{self._connection_count}",
             release=target.release,
         )
         near.other, far.other = far, near
@@ -287,7 +291,7 @@ class Internet:
         self._pairs.append((near, far))
         return near, far
 
-    async def _cross(self, route: Route, name: str) -> None:
+    async def _deliver_packet(self, route: Route, name: str) -> None:
         """Waits until a packet has reached the host ``name``. Resends it while the route is cut or the host
         is dead."""
         wait_ms = route.delay_ms()
@@ -295,4 +299,4 @@ class Internet:
             await trio.sleep(wait_ms / 1000)
             if not route.cuts and name not in self._silent:
                 return
-            wait_ms = SYN_AGAIN_MS
+            wait_ms = SYN_RETRY_MS

@@ -35,9 +35,9 @@ class SimPoller:
             )
         socket = self._sockets[fd]
         self._watched[fd] = socket, arrived
-        socket.watcher = self._stir
+        socket.watcher = self._on_readable
         if socket.is_readable:
-            self._stir()
+            self._on_readable()
 
     def forget(self, fd: int, /) -> None:
         self._watched.pop(fd)[0].watcher = None
@@ -58,7 +58,7 @@ class SimPoller:
         ready = [arrived for socket, arrived in self._watched.values() if socket.is_readable]
         if self._woken:
             self._woken = False
-            ready.append(self._answer)
+            ready.append(self._run_queued_calls)
         self._random.shuffle(ready)
         for arrived in ready:
             arrived()
@@ -72,16 +72,16 @@ class SimPoller:
         self.wake()
 
     def close(self) -> None:
-        left = [socket.name for socket, _ in self._watched.values() if socket.descriptor >= 0]
-        if left:
-            raise InvariantViolation(f"still watched at the end: {', '.join(left)}")
+        still_watched = [socket.name for socket, _ in self._watched.values() if socket.descriptor >= 0]
+        if still_watched:
+            raise InvariantViolation(f"still watched at the end: {', '.join(still_watched)}")
 
-    def _answer(self) -> None:
+    def _run_queued_calls(self) -> None:
         while self._calls:
             call, args = self._calls.popleft()
             call(*args)
 
-    def _stir(self) -> None:
+    def _on_readable(self) -> None:
         if not self._waits_for_wake:
             self._wake()
 

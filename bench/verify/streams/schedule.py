@@ -24,7 +24,7 @@ _ROUNDING: Final = 1e-6
 """The fraction of a millisecond by which a jump to a deadline may fall short."""
 
 
-class _Ordered(dict[Any, None]):
+class _OrderedSet(dict[Any, None]):
     """A set with the order of insertion."""
 
     def add(self, member: Any) -> None:
@@ -41,32 +41,32 @@ class _Ordered(dict[Any, None]):
 
 
 @contextmanager
-def _decided(random: Random) -> Iterator[None]:
+def _deterministic_trio(random: Random) -> Iterator[None]:
     run: Any = _run  # Trio's internals are not typed.
     numbers = count()
-    begin = run.CancelStatus.__attrs_post_init__
-    former = run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add
+    original_post_init = run.CancelStatus.__attrs_post_init__
+    originals = run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add
 
     def add(deadlines: Any, deadline: float, scope: trio.CancelScope) -> None:
         heappush(deadlines._heap, (deadline, next(numbers), scope))
         deadlines._active += 1
 
-    def ordered(status: Any) -> None:
-        status._children, status._tasks = _Ordered(), _Ordered()
-        begin(status)
+    def ordered_post_init(status: Any) -> None:
+        status._children, status._tasks = _OrderedSet(), _OrderedSet()
+        original_post_init(status)
 
     run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add = True, random, add
-    run.CancelStatus.__attrs_post_init__ = ordered
+    run.CancelStatus.__attrs_post_init__ = ordered_post_init
     try:
         yield
     finally:
-        run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add = former
-        run.CancelStatus.__attrs_post_init__ = begin
+        run._ALLOW_DETERMINISTIC_SCHEDULING, run._r, run.Deadlines.add = originals
+        run.CancelStatus.__attrs_post_init__ = original_post_init
 
 
-def run_decided(random: Random, heap: TrioHeap, main: Callable[[], Awaitable[None]]) -> None:
+def run_deterministically(random: Random, heap: TrioHeap, main: Callable[[], Awaitable[None]]) -> None:
     """Runs ``main`` on trio, in the time of ``heap`` and in an order that ``random`` draws."""
-    with _decided(random):
+    with _deterministic_trio(random):
         trio.run(main, clock=heap.clock)
 
 

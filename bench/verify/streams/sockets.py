@@ -31,7 +31,7 @@ if sys.platform == "darwin":
 else:
     from socket import TCP_KEEPIDLE
 
-SPURIOUS: Final = 50
+SPURIOUS_WAKE_ONE_IN: Final = 50
 """One in this many waits for a socket is a spurious wakeup."""
 _KEEPALIVES: Final = (TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT)
 _OPTIONS: Final = {(SOL_SOCKET, SO_KEEPALIVE), *((IPPROTO_TCP, one) for one in _KEEPALIVES)}
@@ -101,7 +101,7 @@ class SimSocket:
         self._random: Final = random
         self._release: Final = release
         self.other: SimSocket = self
-        self._under_way: deque[tuple[int, Kind, bytes]] = deque()
+        self._in_flight: deque[tuple[int, Kind, bytes]] = deque()
         self._unread = 0
         """Bytes that this end sent and the other has not read."""
         self._arrived = bytearray()
@@ -163,11 +163,11 @@ class SimSocket:
 
     def read(self, size: int) -> bytes:
         if self._arrived:
-            taken = bytes(self._arrived[: min(size, self._shape.grain_bytes)])
-            del self._arrived[: len(taken)]
-            self.other._unread -= len(taken)
+            data = bytes(self._arrived[: min(size, self._shape.grain_bytes)])
+            del self._arrived[: len(data)]
+            self.other._unread -= len(data)
             self.other._wake_writer()
-            return taken
+            return data
         if self._error is not None:
             raise _oserror(self._error)
         if self._ended or self._shut:
@@ -177,7 +177,7 @@ class SimSocket:
     async def wait_readable(self) -> None:
         if self._reader is not None:
             raise trio.BusyResourceError("two tasks wait to read one socket")
-        if self._may_read or not self._random.randrange(SPURIOUS):
+        if self._may_read or not self._random.randrange(SPURIOUS_WAKE_ONE_IN):
             await trio.lowlevel.checkpoint()
         else:
             self._reader = trio.lowlevel.current_task()
@@ -187,7 +187,7 @@ class SimSocket:
     async def wait_writable(self) -> None:
         if self._writer is not None:
             raise trio.BusyResourceError("two tasks wait to write one socket")
-        if self._may_write or not self._random.randrange(SPURIOUS):
+        if self._may_write or not self._random.randrange(SPURIOUS_WAKE_ONE_IN):
             await trio.lowlevel.checkpoint()
         else:
             self._writer = trio.lowlevel.current_task()
@@ -209,7 +209,7 @@ class SimSocket:
     @property
     def _peer_sends(self) -> bool:
         """Whether data from the other end is still in flight to this end."""
-        return any(kind is Kind.DATA for _, kind, _ in self.other._under_way)
+        return any(kind is Kind.DATA for _, kind, _ in self.other._in_flight)
 
     def _wake(self) -> None:
         self._wake_writer()
@@ -249,13 +249,13 @@ class SimSocket:
     @property
     def is_alive(self) -> bool:
         """Whether the socket is open, or data that it sent is still in flight."""
-        return bool(self.descriptor >= 0 or self._under_way)
+        return bool(self.descriptor >= 0 or self._in_flight)
 
     def vanish(self) -> None:
         """Marks this end as lost with its host. If the other end sends later, it gets a reset from the host's
         next boot."""
         self._vanished = True
-        self._under_way.clear()
+        self._in_flight.clear()
         self._arrived.clear()
         descriptor, self.descriptor = self.descriptor, -1
         self._wake()
@@ -265,7 +265,7 @@ class SimSocket:
     def lose(self) -> None:
         """Loses everything sent to the other end from now on, without notice."""
         self._lost = True
-        self._under_way.clear()
+        self._in_flight.clear()
         self.other._probe()
 
     def _probe(self) -> None:
@@ -284,8 +284,8 @@ class SimSocket:
 
     def advance(self) -> None:
         """Delivers the data that is due, unless the route is cut."""
-        while self._under_way and not self.route.cuts and self._under_way[0][0] <= self.route.heap.now_ms:
-            _, kind, data = self._under_way.popleft()
+        while self._in_flight and not self.route.cuts and self._in_flight[0][0] <= self.route.heap.now_ms:
+            _, kind, data = self._in_flight.popleft()
             self.other._arrive(kind, data)
 
     def _send(self, kind: Kind, data: bytes = b"") -> None:
@@ -293,9 +293,9 @@ class SimSocket:
             return
         route = self.route
         due = route.heap.now_ms + route.delay_ms()
-        if self._under_way:
-            due = max(due, self._under_way[-1][0])
-        self._under_way.append((due, kind, data))
+        if self._in_flight:
+            due = max(due, self._in_flight[-1][0])
+        self._in_flight.append((due, kind, data))
         route.heap.at(due, self.advance)
 
     def _arrive(self, kind: Kind, data: bytes) -> None:

@@ -66,7 +66,7 @@ class BarrierWorkload(Workload):
                 return
         raise HistoryViolation(f"{self.name}: two parties did not meet in {TRIES} tries")
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         for token in [token for token, (worker, _) in self._working.items() if worker is client]:
             del self._working[token]
 

@@ -13,15 +13,19 @@ from quorate.bench.verify.workloads.workload import Workload
 
 def workloads_of(module: str) -> Iterator[type[Workload]]:
     """The workloads that a module of this folder defines. Raises ModuleNotFoundError."""
-    found = import_module(f"{workloads.__name__}.{module}")
-    for one in vars(found).values():
-        if isinstance(one, type) and issubclass(one, Workload) and one.__module__ == found.__name__:
-            yield one
+    imported = import_module(f"{workloads.__name__}.{module}")
+    for member in vars(imported).values():
+        if (
+            isinstance(member, type)
+            and issubclass(member, Workload)
+            and member.__module__ == imported.__name__
+        ):
+            yield member
 
 
 WORKLOADS: Final[dict[str, type[Workload]]] = {
-    one.NAME: one
+    workload_class.NAME: workload_class
     for module in iter_modules(workloads.__path__)
     if module.name not in ("catalog", "workload")
-    for one in workloads_of(module.name)
+    for workload_class in workloads_of(module.name)
 }

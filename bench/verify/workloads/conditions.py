@@ -33,10 +33,14 @@ class ConditionWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         kind = runtime.random.randrange(4)
         if kind < 2:
-            made = self._of_map(client, runtime)
+            operation = self._pick_map_call(client, runtime)
         else:
-            made = self._of_value(client, runtime) if kind == 2 else self._of_counter(client, runtime)
-        await attempt(runtime, runtime.random.choice(LIMITS_MS), made)
+            operation = (
+                self._pick_value_call(client, runtime)
+                if kind == 2
+                else self._pick_counter_call(client, runtime)
+            )
+        await attempt(runtime, runtime.random.choice(LIMITS_MS), operation)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         """Reads everything once more, so that the checker has to explain the outcome."""
@@ -46,7 +50,7 @@ class ConditionWorkload(Workload):
         await client.value(self.name + "/value").entry()
         await client.counter(self.name + "/counter").get()
 
-    def _of_map(self, client: Openers, runtime: Runtime) -> Call:
+    def _pick_map_call(self, client: Openers, runtime: Runtime) -> Call:
         entries, key = client.map(self.name), runtime.random.choice(self._keys)
         old, new, revision = _guess(runtime), _guess(runtime), self._revisions.get(key, 1)
         return runtime.random.choice(
@@ -61,11 +65,11 @@ class ConditionWorkload(Workload):
                 partial(entries.pop, key),
                 partial(entries.remove, key, revision=revision),
                 partial(entries.check, key, revision=runtime.random.choice((0, revision))),
-                partial(self._look, entries, key, key),
+                partial(self._read_revision, entries, key, key),
             )
         )
 
-    def _of_value(self, client: Openers, runtime: Runtime) -> Call:
+    def _pick_value_call(self, client: Openers, runtime: Runtime) -> Call:
         name = self.name + "/value"
         value, old, new = client.value(name), _guess_any(runtime), _guess_any(runtime)
         revision = self._revisions.get(name, 0)
@@ -78,11 +82,11 @@ class ConditionWorkload(Workload):
                 value.unset,
                 partial(value.unset, revision=revision),
                 partial(value.check, revision=revision),
-                partial(self._look, value, name),
+                partial(self._read_revision, value, name),
             )
         )
 
-    def _of_counter(self, client: Openers, runtime: Runtime) -> Call:
+    def _pick_counter_call(self, client: Openers, runtime: Runtime) -> Call:
         counter, old, new = client.counter(self.name + "/counter"), _guess(runtime), _guess(runtime)
         return runtime.random.choice(
             (
@@ -95,11 +99,11 @@ class ConditionWorkload(Workload):
             )
         )
 
-    async def _look(self, handle: Any, at: str, *key: str) -> None:
+    async def _read_revision(self, handle: Any, revision_key: str, *key: str) -> None:
         """Reads an entry, and remembers its revision for later conditions."""
         entry = await handle.entry(*key)
         if entry is not None:
-            self._revisions[at] = max(entry.revision, self._revisions.get(at, 0))
+            self._revisions[revision_key] = max(entry.revision, self._revisions.get(revision_key, 0))
 
 
 def _guess(runtime: Runtime) -> int:

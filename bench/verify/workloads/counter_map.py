@@ -35,7 +35,7 @@ class CounterMapWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         numbers = client.counter_map(self.name, pinned=True)
         if runtime.random.randrange(2):
-            await attempt(runtime, runtime.random.choice(LIMITS_MS), self._change(numbers, runtime))
+            await attempt(runtime, runtime.random.choice(LIMITS_MS), self._pick_call(numbers, runtime))
             return
         key = runtime.random.choice(list(self._counted))
         history = self._counted[key]
@@ -47,7 +47,7 @@ class CounterMapWorkload(Workload):
             operation = history.begin(runtime, f"get {key}", writes=False)
             await complete(operation, runtime, lambda: numbers.get(key), lambda value: value)
 
-    def _change(self, numbers: CounterMap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
+    def _pick_call(self, numbers: CounterMap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
         key = runtime.random.choice(self._changed)
         old, new = runtime.random.randrange(3), runtime.random.randrange(3)
         return runtime.random.choice(
@@ -68,13 +68,13 @@ class CounterMapWorkload(Workload):
         numbers = client.counter_map(self.name, pinned=True)
         for key in self._changed:
             await numbers.get(key)
-        found = dict([item async for item in numbers.items()])
+        counts = dict([item async for item in numbers.items()])
         ranked = [item async for item in numbers.most_common()]
         is_ordered = all(first[1] >= second[1] for first, second in pairwise(ranked))
-        if dict(ranked) != found or len(ranked) != len(found) or not is_ordered:
-            raise HistoryViolation(f"{self.name}: {ranked} by number, but {found} by key")
+        if dict(ranked) != counts or len(ranked) != len(counts) or not is_ordered:
+            raise HistoryViolation(f"{self.name}: {ranked} by number, but {counts} by key")
         size, total = await numbers.size(), await numbers.total()
-        if (size, total) != (len(found), sum(found.values())):
-            raise HistoryViolation(f"{self.name}: size {size} and total {total}, but it has {found}")
+        if (size, total) != (len(counts), sum(counts.values())):
+            raise HistoryViolation(f"{self.name}: size {size} and total {total}, but it has {counts}")
         for key, history in self._counted.items():
-            check_increments(f"{self.name}, {key}", history.operations, found.get(key, 0))
+            check_increments(f"{self.name}, {key}", history.operations, counts.get(key, 0))

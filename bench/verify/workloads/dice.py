@@ -141,8 +141,8 @@ class Dice(StateMachine, version=1):
         if sessions:
             session = sessions[number % len(sessions)]
             self.unhold(session)
-            if left := self.holders.pop(session) - 1:
-                self.holders[session] = left
+            if remaining_holds := self.holders.pop(session) - 1:
+                self.holders[session] = remaining_holds
         return self._append(number, "give", call, session)
 
     @command
@@ -227,10 +227,10 @@ class Replay:
     def follow(self, line: Line) -> None:
         """Checks the next line. Raises HistoryViolation."""
         is_next = (line.position - 1, line.before) == (len(self.lines), self.number_at(len(self.lines)))
-        _demand(is_next, "ran on a state that never counted", line)
-        _demand(line.method != "refuse", "counts, but was refused", line)
+        _require(is_next, "ran on a state that never counted", line)
+        _require(line.method != "refuse", "counts, but was refused", line)
         if line.method not in ("ring", "session_ended"):
-            _demand(self.calls.setdefault(line.subject, line) is line, "counts twice", line)
+            _require(self.calls.setdefault(line.subject, line) is line, "counts twice", line)
         check: Callable[[Line], None] = getattr(self, f"_{line.method}")
         check(line)
         self.lines.append(line)
@@ -238,7 +238,7 @@ class Replay:
     def _roll(self, line: Line) -> None:
         faces = [number for _, number in sorted(self._faces.items())]
         newest = [one.number for one in self.lines[:-3:-1]]
-        _demand(line.seen == [faces, newest], f"did not scan {[faces, newest]}", line)
+        _require(line.seen == [faces, newest], f"did not scan {[faces, newest]}", line)
         if self._faces.pop(line.number % FACES, None) is None:
             self._faces[line.number % FACES] = line.number
 
@@ -246,43 +246,43 @@ class Replay:
         self.timers[line.subject] = line
 
     def _disarm(self, line: Line) -> None:
-        _demand(line.seen == max(self.timers, default=None), "did not find the newest timer", line)
+        _require(line.seen == max(self.timers, default=None), "did not find the newest timer", line)
         self.timers.pop(line.seen, None)
 
     def _ring(self, line: Line) -> None:
-        _demand(line.subject in self.timers, "is a timer that was cancelled, has run or was never set", line)
+        _require(line.subject in self.timers, "is a timer that was cancelled, has run or was never set", line)
         armed, (number, now_ms) = self.timers.pop(line.subject), line.seen
-        _demand(number == armed.number, f"is the timer of another run than {armed}", line)
-        _demand(now_ms >= armed.seen, f"ran before the deadline of {armed}", line)
+        _require(number == armed.number, f"is the timer of another run than {armed}", line)
+        _require(now_ms >= armed.seen, f"ran before the deadline of {armed}", line)
 
     def _take(self, line: Line) -> None:
-        _demand(line.seen not in self.dead, "is a call of an ended session", line)
+        _require(line.seen not in self.dead, "is a call of an ended session", line)
         self.holders[line.seen] += 1
 
     def _give(self, line: Line) -> None:
-        _demand(line.seen in (self.holders or (None,)), "did not find a holder", line)
+        _require(line.seen in (self.holders or (None,)), "did not find a holder", line)
         self.holders -= Counter([line.seen])
 
     def _count_alive(self, line: Line) -> None:
-        _demand(self.holders.keys() - self.dead >= set(line.seen), "saw an ended session alive", line)
+        _require(self.holders.keys() - self.dead >= set(line.seen), "saw an ended session alive", line)
         self.dead.update(self.holders.keys() - set(line.seen))
 
     def _session_ended(self, line: Line) -> None:
-        _demand(self.holders.pop(line.subject, 0) > 0, "releases a session that holds nothing", line)
-        _demand(not line.seen, "releases a session that is alive", line)
+        _require(self.holders.pop(line.subject, 0) > 0, "releases a session that holds nothing", line)
+        _require(not line.seen, "releases a session that is alive", line)
         self.dead.add(line.subject)
 
     def _load(self, line: Line) -> None:
         self._crates = [line.number] * CRATES
 
     def _unload(self, line: Line) -> None:
-        _demand(line.seen == self._crates, f"did not find the large rows {self._crates}", line)
+        _require(line.seen == self._crates, f"did not find the large rows {self._crates}", line)
         self._crates = []
 
 
-def _demand(holds: bool, otherwise: str, about: object) -> None:
+def _require(holds: bool, problem: str, subject: object) -> None:
     if not holds:
-        raise HistoryViolation(f"dice: {about} {otherwise}")
+        raise HistoryViolation(f"dice: {subject} {problem}")
 
 
 class DiceWorkload(Workload):
@@ -348,7 +348,7 @@ class DiceWorkload(Workload):
             self._sightings.add((answer[0], answer[1]))
         elif answer is not None:
             line = Line(*answer)
-            _demand((line.method, line.subject) == (method, call), f"answers {operation}", line)
+            _require((line.method, line.subject) == (method, call), f"answers {operation}", line)
             self._answers.append(line)
             if method == "take":
                 self._sessions.setdefault(client, set()).add(line.seen)
@@ -359,12 +359,12 @@ class DiceWorkload(Workload):
             async with machine.watch() as events:
                 async for event in events:
                     assert isinstance(event.key, int)
-                    _demand(last in (None, event.key - 1), f"follows the event of line {last}", event)
+                    _require(last in (None, event.key - 1), f"follows the event of line {last}", event)
                     last = event.key
                     self._sightings.add((event.key, event.value))
                     self.counts["events"] += 1
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         self._ending.update(self._sessions.pop(client, ()))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
@@ -390,9 +390,9 @@ class DiceWorkload(Workload):
     def _judge(self, replay: Replay) -> None:
         for line in self._answers:
             counted = replay.calls.get(line.subject)
-            _demand(counted == line, f"was acknowledged, but its call counts as {counted}", line)
+            _require(counted == line, f"was acknowledged, but its call counts as {counted}", line)
         for call in self._void:
-            _demand(call not in replay.calls, "counts, but its error denied that", replay.calls.get(call))
+            _require(call not in replay.calls, "counts, but its error denied that", replay.calls.get(call))
         for position, number in sorted(self._sightings):
-            _demand(replay.number_at(position) == number, "was seen, but never counted", (position, number))
+            _require(replay.number_at(position) == number, "was seen, but never counted", (position, number))
         check_real_time(self._history.operations)

@@ -18,7 +18,7 @@ class ElectionWorkload(LockWorkload):
     def __init__(self, name: str = "scheduler") -> None:
         super().__init__(name)
         self.history = History()
-        self._stood = 0
+        self._candidacy_count = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         kind = runtime.random.randrange(10)
@@ -28,9 +28,13 @@ class ElectionWorkload(LockWorkload):
         election = client.election(self.name)
         operation = self.history.begin(runtime, "leader", writes=False)
         if kind < 9:
-            await complete(operation, runtime, election.leader, lambda found: found.term if found else None)
+            await complete(
+                operation, runtime, election.leader, lambda leader: leader.term if leader else None
+            )
             return
-        leadership = await complete(operation, runtime, election.leadership, lambda found: found.term or None)
+        leadership = await complete(
+            operation, runtime, election.leadership, lambda current: current.term or None
+        )
         if leadership is not None and leadership.candidates:
             ids = [candidate.id for candidate in leadership.candidates]
             if len(set(ids)) != len(ids):
@@ -46,6 +50,6 @@ class ElectionWorkload(LockWorkload):
             raise HistoryViolation(f"{self.name}: {leadership} after all leaders have resigned")
         check_real_time(self.history.operations)
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
-        self._stood += 1
-        return await client.election(self.name).stand(self._stood)
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
+        self._candidacy_count += 1
+        return await client.election(self.name).stand(self._candidacy_count)

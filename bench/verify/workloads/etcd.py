@@ -53,79 +53,83 @@ class EtcdWorkload(Workload):
         self.history = History()
         self._value = 0
         """The last value written. It only increases, so no two transactions write the same value."""
-        self._told: list[tuple[EtcdTransaction, EtcdResult]] = []
+        self._answered: list[tuple[EtcdTransaction, EtcdResult]] = []
         """The transactions that were answered, with their results."""
-        self._seen: dict[int, tuple[EtcdEntry, ...]] = {}
+        self._listings: dict[int, tuple[EtcdEntry, ...]] = {}
         """The entries that a listing returned, by revision."""
         self._compacted = 0
         """The latest revision that a caller asked to compact."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        entries, dice = client.etcd(self.name), runtime.random.randrange(20)
-        if dice < 11:
+        entries, roll = client.etcd(self.name), runtime.random.randrange(20)
+        if roll < 11:
             await self._exchange(entries, runtime)
-        elif dice < 13:
-            value = self._next()
+        elif roll < 13:
+            value = self._next_value()
             filled = [EtcdPut(b"many/%02d" % number, value) for number in range(MANY)]
             await self._transact(entries, runtime, EtcdTransaction((), tuple(filled)))
-        elif dice < 15:
+        elif roll < 15:
             steps = (EtcdDelete(b"many/", b"many0", EtcdFlag.PREVIOUS), EtcdRange(b"\0", b"\0"))
             await self._transact(entries, runtime, EtcdTransaction((), steps))
-        elif dice < 19 or len(self._told) < KEPT:
-            await attempt(runtime, None, lambda: self._look(entries, runtime))
+        elif roll < 19 or len(self._answered) < KEPT:
+            await attempt(runtime, None, lambda: self._list_past_revision(entries, runtime))
         else:
-            revision = self._told[-KEPT][1].revision
+            revision = self._answered[-KEPT][1].revision
             await attempt(runtime, None, lambda: self._compact(entries, revision))
 
-    def _next(self) -> bytes:
+    def _next_value(self) -> bytes:
         self._value += 1
         return b"%d" % self._value
 
     async def _exchange(self, entries: Etcd, runtime: Runtime) -> None:
         """Reads two entries, and changes both if no other caller has done so."""
-        one, two = runtime.random.sample(KEYS, 2)
-        seen = await self._transact(entries, runtime, EtcdTransaction((), (EtcdRange(one), EtcdRange(two))))
+        first_key, second_key = runtime.random.sample(KEYS, 2)
+        seen = await self._transact(
+            entries, runtime, EtcdTransaction((), (EtcdRange(first_key), EtcdRange(second_key)))
+        )
         if seen is None:
             return
         revisions = [page.entries[0].mod_revision if page.entries else 0 for page in seen.results]
         checks = tuple(
             [
-                EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, at)
-                for key, at in zip((one, two), revisions, strict=True)
+                EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, revision)
+                for key, revision in zip((first_key, second_key), revisions, strict=True)
             ]
         )
-        put = EtcdPut(one, self._next(), flags=EtcdFlag.PREVIOUS)
-        other = runtime.random.choice((EtcdPut(two, self._next()), EtcdDelete(two)))
-        made = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
-        await self._transact(entries, runtime, made)
+        put = EtcdPut(first_key, self._next_value(), flags=EtcdFlag.PREVIOUS)
+        other = runtime.random.choice((EtcdPut(second_key, self._next_value()), EtcdDelete(second_key)))
+        transaction = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
+        await self._transact(entries, runtime, transaction)
 
-    async def _transact(self, entries: Etcd, runtime: Runtime, made: EtcdTransaction) -> EtcdResult | None:
-        operation = self.history.begin(runtime, f"transact {made}", writes=False)
+    async def _transact(
+        self, entries: Etcd, runtime: Runtime, transaction: EtcdTransaction
+    ) -> EtcdResult | None:
+        operation = self.history.begin(runtime, f"transact {transaction}", writes=False)
         result = await complete(
             operation,
             runtime,
-            lambda: entries.transact(*made),
+            lambda: entries.transact(*transaction),
             lambda result: result.revision,
             runtime.random.choice(LIMITS_MS),
         )
         if result is not None:
-            self._told.append((made, result))
+            self._answered.append((transaction, result))
         return result
 
-    async def _look(self, entries: Etcd, runtime: Runtime) -> None:
+    async def _list_past_revision(self, entries: Etcd, runtime: Runtime) -> None:
         """Lists the entries at an earlier revision."""
-        if not self._told:
+        if not self._answered:
             return
-        revision = runtime.random.choice(self._told[-2 * KEPT :])[1].revision
+        revision = runtime.random.choice(self._answered[-2 * KEPT :])[1].revision
         try:
-            found = tuple([entry async for entry in entries.range(revision=revision)])
+            listing = tuple([entry async for entry in entries.range(revision=revision)])
         except Compacted as error:
             if revision >= self._compacted:
                 raise HistoryViolation(f"{self.name}: revision {revision} is gone: {error}") from error
             return
-        if self._seen.setdefault(revision, found) != found:
+        if self._listings.setdefault(revision, listing) != listing:
             raise HistoryViolation(
-                f"{self.name}: revision {revision} has {found} after {self._seen[revision]}"
+                f"{self.name}: revision {revision} has {listing} after {self._listings[revision]}"
             )
 
     async def _compact(self, entries: Etcd, revision: int) -> None:
@@ -145,21 +149,21 @@ class EtcdWorkload(Workload):
         states = {first: {entry.key: entry async for entry in entries.range(revision=first)}}
         async with entries.watch(revision=first) as events:
             async for event in events:
-                self._take(states, event)
+                self._apply_event(states, event)
                 if event.revision == last:
                     break
-        for revision, seen in self._seen.items():
-            if revision >= first and _listed(states[revision]) != seen:
-                there = _listed(states[revision])
-                raise HistoryViolation(f"{self.name}: revision {revision} is {there}, but showed {seen}")
-        for made, result in self._told:
-            if result.revision > first and not _agrees(made, result, states):
-                raise HistoryViolation(f"{self.name}: {made} cannot have led to {result}")
+        for revision, seen in self._listings.items():
+            if revision >= first and _sort_entries(states[revision]) != seen:
+                expected = _sort_entries(states[revision])
+                raise HistoryViolation(f"{self.name}: revision {revision} is {expected}, but showed {seen}")
+        for transaction, result in self._answered:
+            if result.revision > first and not _is_result_possible(transaction, result, states):
+                raise HistoryViolation(f"{self.name}: {transaction} cannot have led to {result}")
         if len(states[last]) != await entries.size():
             raise HistoryViolation(f"{self.name}: has another size than its {len(states[last])} entries")
         check_real_time(self.history.operations)
 
-    def _take(self, states: dict[int, dict[bytes, EtcdEntry]], event: Any) -> None:
+    def _apply_event(self, states: dict[int, dict[bytes, EtcdEntry]], event: Any) -> None:
         """Applies the next event of the watch."""
         latest = max(states)
         if event.revision not in (latest, latest + 1) or latest == min(states) == event.revision:
@@ -172,16 +176,18 @@ class EtcdWorkload(Workload):
             del states[event.revision][event.key]
 
 
-def _listed(entries: dict[bytes, EtcdEntry]) -> tuple[EtcdEntry, ...]:
+def _sort_entries(entries: dict[bytes, EtcdEntry]) -> tuple[EtcdEntry, ...]:
     return tuple([entries[key] for key in sorted(entries)])
 
 
-def _agrees(made: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]) -> bool:
+def _is_result_possible(
+    transaction: EtcdTransaction, result: EtcdResult, states: dict[int, dict[bytes, EtcdEntry]]
+) -> bool:
     """Returns whether the transaction can have produced its result: either it created the result's revision,
     or it ran at that revision and changed nothing."""
     for before in (result.revision - 1, result.revision):
         space = Space(states[before].values(), before)
-        outcome = space.transact(made)
+        outcome = space.transact(transaction)
         if (
             space.revision == result.revision
             and outcome == (result.held, result.results)
@@ -205,18 +211,18 @@ class EtcdEntryWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, key = client.etcd(self.name), f"k{runtime.random.randrange(4)}"
         self._value += 1
-        value, dice = json.dumps(self._value).encode(), runtime.random.randrange(10)
+        value, roll = json.dumps(self._value).encode(), runtime.random.randrange(10)
         limit_ms = runtime.random.choice(LIMITS_MS)
-        if dice < 4:
+        if roll < 4:
             operation = self.history.begin(runtime, f"put {key} {self._value}", writes=True)
             await complete(
                 operation, runtime, lambda: entries.put(key, value), lambda revision: revision, limit_ms
             )
-        elif dice < 7:
+        elif roll < 7:
             await attempt(runtime, limit_ms, lambda: entries.get(key))
-        elif dice < 8:
+        elif roll < 8:
             await attempt(runtime, limit_ms, lambda: entries.put_if_absent(key, value))
-        elif dice < 9:
+        elif roll < 9:
             known = [one.position for one in self.history.operations if one.position]
             revision = runtime.random.choice([0, *known[-4:]])
             await attempt(runtime, limit_ms, lambda: entries.replace(key, value, revision=revision))
@@ -240,12 +246,12 @@ class EtcdLeaseWorkload(Workload):
 
     def __init__(self, name: str = "servers of etcd") -> None:
         super().__init__(name)
-        self._made = 0
+        self._call_count = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        entries, dice = client.etcd(self.name), runtime.random.randrange(10)
-        self._made += 1
-        prefix, count = b"%d/" % self._made, runtime.random.choice((1, 3, MANY))
+        entries, roll = client.etcd(self.name), runtime.random.randrange(10)
+        self._call_count += 1
+        prefix, count = b"%d/" % self._call_count, runtime.random.choice((1, 3, MANY))
 
         async def use() -> None:
             begun_ms = runtime.now_ms()
@@ -257,13 +263,17 @@ class EtcdLeaseWorkload(Workload):
                 if str(refused) == Refusal.LEASE_NOT_FOUND and _may_have_ended(begun_ms):
                     return
                 raise
-            if dice < 3 and await entries.renew(lease):
+            if roll < 3 and await entries.renew(lease):
                 begun_ms = runtime.now_ms()
-            found = await entries.size(prefix=prefix)
-            if found != count and not _may_have_ended(begun_ms):
+            entry_count = await entries.size(prefix=prefix)
+            if entry_count != count and not _may_have_ended(begun_ms):
                 raise HistoryViolation(f"{self.name}: entries ended before the lease {lease}")
-            if dice > 5 and await entries.revoke(lease) and (found := await entries.size(prefix=prefix)):
-                raise HistoryViolation(f"{self.name}: {found} entries outlive the lease {lease}")
+            if (
+                roll > 5
+                and await entries.revoke(lease)
+                and (entry_count := await entries.size(prefix=prefix))
+            ):
+                raise HistoryViolation(f"{self.name}: {entry_count} entries outlive the lease {lease}")
 
         def _may_have_ended(begun_ms: int) -> bool:
             return runtime.now_ms() - begun_ms >= 500 * self.TTL_S

@@ -49,12 +49,12 @@ class FencingWorkload(Workload):
         super().__init__(name)
         self.counts: Final[Counter[str]] = Counter()
         """How many transactions were ``written``, and how many ``refused``."""
-        self._refused: Final[set[str]] = set()
-        self._read: Final[set[str | None]] = set()
+        self._refused_values: Final[set[str]] = set()
+        self._read_values: Final[set[str | None]] = set()
         self._overwritten: Final[list[str]] = []
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        guard = runtime.random.choice(self._guards(client))
+        guard = runtime.random.choice(self._open_guards(client))
         acquire = partial(self._record, client, guard, guard.op, [], guard.acquire)
         grant = await attempt(runtime, WAIT_MS, acquire)
         if grant is not None:
@@ -63,33 +63,37 @@ class FencingWorkload(Workload):
                 await grant.release()
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        for guard in self._guards(client):
-            self._read.add(await guard.data.get(guard.key))
+        for guard in self._open_guards(client):
+            self._read_values.add(await guard.data.get(guard.key))
         if self._overwritten:
             raise HistoryViolation(f"{self.name}: holders replaced values unread: {self._overwritten}")
-        if stored := self._refused & self._read:
+        if stored := self._refused_values & self._read_values:
             raise HistoryViolation(f"{self.name}: refused writes took effect: {sorted(stored)}")
 
-    def _guards(self, client: Openers) -> list[_Guard]:
-        shop = Together(client, self.name)
-        data = shop.map("data")
+    def _open_guards(self, client: Openers) -> list[_Guard]:
+        colocated = Together(client, self.name)
+        data = colocated.map("data")
         # The methods of a recording client's own handles cannot be steps.
-        spread: Any = Openers.open(client, "map", f"{self.name} map")
-        ordered: Any = Openers.open(client, "sorted_map", f"{self.name} sorted map", partitions=3)
+        plain_map: Any = Openers.open(client, "map", f"{self.name} map")
+        sorted_map: Any = Openers.open(client, "sorted_map", f"{self.name} sorted map", partitions=3)
         return [
-            _Guard("lock", "acquire", shop.lock("lock").acquire, data, "lock"),
-            _Guard("semaphore", "acquire", shop.semaphore("permit").acquire, data, "permit"),
+            _Guard("lock", "acquire", colocated.lock("lock").acquire, data, "lock"),
+            _Guard("semaphore", "acquire", colocated.semaphore("permit").acquire, data, "permit"),
             _Guard(
-                "read_write_lock", "write", shop.read_write_lock("writer").write().acquire, data, "writer"
+                "read_write_lock",
+                "write",
+                colocated.read_write_lock("writer").write().acquire,
+                data,
+                "writer",
             ),
-            _Guard("election", "campaign", partial(shop.election("leader").stand, "me"), data, "leader"),
-            _Guard("lock", "acquire", spread.lock("key").acquire, spread, "key"),
-            _Guard("lock", "acquire", ordered.lock("sorted key").acquire, ordered, "sorted key"),
+            _Guard("election", "campaign", partial(colocated.election("leader").stand, "me"), data, "leader"),
+            _Guard("lock", "acquire", plain_map.lock("key").acquire, plain_map, "key"),
+            _Guard("lock", "acquire", sorted_map.lock("sorted key").acquire, sorted_map, "sorted key"),
         ]
 
     async def _update(self, client: Openers, runtime: Runtime, guard: _Guard, grant: Fence) -> None:
         old, new = await guard.data.get(guard.key), f"{guard.key} {grant.token}"
-        self._read.add(old)
+        self._read_values.add(old)
         await runtime.sleep_ms(runtime.random.choice(WORK_MS))
 
         async def write() -> bool:
@@ -97,14 +101,14 @@ class FencingWorkload(Workload):
             # the client's check, and only the cluster can refuse the transaction.
             check: Step[Any] = Step(grant, grant._send_check, (), {})
             try:
-                _, found, _ = await client.transact(
+                _, overwritten, _ = await client.transact(
                     check, (guard.data.get, guard.key), (guard.data.put, guard.key, new)
                 )
             except NotApplied:
-                self._refused.add(new)
+                self._refused_values.add(new)
                 return False
-            if found != old:
-                self._overwritten.append(found)
+            if overwritten != old:
+                self._overwritten.append(overwritten)
             return True
 
         is_written = await self._record(client, guard, "check", [grant.token], write)

@@ -11,10 +11,10 @@ from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.group.handle import Group, Membership
 from quorate.router.client.openers import Openers
 
-CONTENDED: Final = "one"
+CONTENDED_ID: Final = "one"
 """The member id that callers contend for, as for a lock."""
-ALONE_PAUSE_MS: Final = 200
-ALONE_MS: Final = 30_000
+EMPTY_POLL_MS: Final = 200
+EMPTY_TIMEOUT_MS: Final = 30_000
 """How long the final check waits for the memberships of dead clients to expire."""
 
 
@@ -31,7 +31,7 @@ class GroupWorkload(LockWorkload):
         self._joined = 0
         self._handled: dict[int, set[object]] = {}
         """By message: the ids of the members that replied to it, whether or not the sender got the reply."""
-        self._done: set[int] = set()
+        self._acknowledged: set[int] = set()
         """Messages whose acknowledgement was accepted."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -46,15 +46,15 @@ class GroupWorkload(LockWorkload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         await super().finish(client, runtime)
         group = client.group(self.name)
-        until_ms = runtime.now_ms() + ALONE_MS
-        while left := [member.id async for member in group]:
+        until_ms = runtime.now_ms() + EMPTY_TIMEOUT_MS
+        while remaining_ids := [member.id async for member in group]:
             if runtime.now_ms() > until_ms:
-                raise HistoryViolation(f"{self.name}: {left} are still members after all have left")
-            await runtime.sleep_ms(ALONE_PAUSE_MS)
+                raise HistoryViolation(f"{self.name}: {remaining_ids} are still members after all have left")
+            await runtime.sleep_ms(EMPTY_POLL_MS)
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
         group = client.group(self.name)
-        return await (group.join(CONTENDED) if wait else group.try_join(CONTENDED))
+        return await (group.join(CONTENDED_ID) if wait else group.try_join(CONTENDED_ID))
 
     # --- Members --------------------------------------------------------------------------------------
 
@@ -66,9 +66,9 @@ class GroupWorkload(LockWorkload):
         membership = await attempt(runtime, 10_000, lambda: group.join(id))
         if membership is None:
             return
-        listed = await attempt(runtime, 10_000, lambda: _ids(group))
-        if listed is not None and id not in listed and membership.state in HELD:
-            raise HistoryViolation(f"{self.name}: {id} is a member, but only {sorted(listed)} are listed")
+        member_ids = await attempt(runtime, 10_000, lambda: _list_member_ids(group))
+        if member_ids is not None and id not in member_ids and membership.state in HELD:
+            raise HistoryViolation(f"{self.name}: {id} is a member, but only {sorted(member_ids)} are listed")
         for _ in range(runtime.random.choice((0, 1, 3, 10))):
             await self._handle(membership, id, runtime)
         await attempt(runtime, None, membership.release)
@@ -78,15 +78,15 @@ class GroupWorkload(LockWorkload):
         if message is None:
             return
         number = message.value
-        if number in self._done:
+        if number in self._acknowledged:
             raise HistoryViolation(f"{self.name}: {id} receives {number} after it was acknowledged")
         if runtime.random.randrange(8) == 0:
             return  # Leaves the message to another member.
         self._handled.setdefault(number, set()).add(id)
         if await attempt(runtime, None, lambda: membership.acknowledge(message, -number)):
-            if number in self._done:
+            if number in self._acknowledged:
                 raise HistoryViolation(f"{self.name}: {number} is acknowledged twice")
-            self._done.add(number)
+            self._acknowledged.add(number)
 
     # --- Senders --------------------------------------------------------------------------------------
 
@@ -109,5 +109,5 @@ class GroupWorkload(LockWorkload):
             raise HistoryViolation(f"{self.name}: {reply.id} acknowledges {number}, which was sent to {id}")
 
 
-async def _ids(group: Group) -> set[Any]:
+async def _list_member_ids(group: Group) -> set[Any]:
     return {member.id async for member in group.members()}

@@ -107,26 +107,28 @@ async def complete(
 def check_real_time(operations: Iterable[Operation]) -> None:
     """Checks that each call has a higher position than every call that ended before it began; a read may have
     the same one. Raises HistoryViolation."""
-    known = [operation for operation in operations if operation.position is not None]
-    ended = sorted((one for one in known if one.ended_ms is not None), key=lambda one: one.ended_ms or 0)
-    last: Operation | None = None
-    at = 0
-    for operation in sorted(known, key=lambda one: one.begun_ms):
-        while at < len(ended) and (ended[at].ended_ms or 0) < operation.begun_ms:
-            if last is None or place(ended[at]) > place(last):
-                last = ended[at]
-            at += 1
-        if last is not None and place(operation) < place(last) + operation.writes:
-            raise HistoryViolation(f"{operation} began after {last} had ended, but has an earlier position")
+    positioned = [operation for operation in operations if operation.position is not None]
+    ended = sorted((one for one in positioned if one.ended_ms is not None), key=lambda one: one.ended_ms or 0)
+    highest: Operation | None = None
+    index = 0
+    for operation in sorted(positioned, key=lambda one: one.begun_ms):
+        while index < len(ended) and (ended[index].ended_ms or 0) < operation.begun_ms:
+            if highest is None or require_position(ended[index]) > require_position(highest):
+                highest = ended[index]
+            index += 1
+        if highest is not None and require_position(operation) < require_position(highest) + operation.writes:
+            raise HistoryViolation(
+                f"{operation} began after {highest} had ended, but has an earlier position"
+            )
 
 
 def check_increments(name: str, operations: list[Operation], final: int) -> None:
     """Checks that every increment of a number took effect exactly once. An increment's position is the value
     that it returned, and ``final`` is the number at the end. Raises HistoryViolation."""
     increments = [operation for operation in operations if operation.writes]
-    values = sorted(place(operation) for operation in increments if operation.position is not None)
-    for value, after in pairwise(values):
-        if value == after:
+    values = sorted(require_position(operation) for operation in increments if operation.position is not None)
+    for value, next_value in pairwise(values):
+        if value == next_value:
             raise HistoryViolation(f"{name}: two increments returned {value}")
     if not max([len(values), *values[-1:]]) <= final <= len(increments):
         raise HistoryViolation(
@@ -136,7 +138,7 @@ def check_increments(name: str, operations: list[Operation], final: int) -> None
     check_real_time(operations)
 
 
-def place(operation: Operation) -> int:
+def require_position(operation: Operation) -> int:
     """The operation's position. Raises HistoryViolation if it is unknown."""
     if operation.position is None:
         raise HistoryViolation(f"{operation} has no position")

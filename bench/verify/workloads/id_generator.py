@@ -29,21 +29,21 @@ class IdGeneratorWorkload(Workload):
         _, ids = self._handles.setdefault(id(client), (client, client.id_generator(self.name, block=BLOCK)))
         limit_ms = runtime.random.choice(LIMITS_MS)
         if runtime.random.randrange(4):
-            found = await attempt(runtime, limit_ms, ids.next)
-            self._add([] if found is None else [found])
+            new_id = await attempt(runtime, limit_ms, ids.next)
+            self._record_ids([] if new_id is None else [new_id])
         else:
             count = runtime.random.randint(1, 2 * BLOCK)
-            self._add(await attempt(runtime, limit_ms, lambda: ids.take(count)) or [])
+            self._record_ids(await attempt(runtime, limit_ms, lambda: ids.take(count)) or [])
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         ids = client.id_generator(self.name)
         last = await ids.last()
         if self.seen and max(self.seen) > last:
             raise HistoryViolation(f"{self.name}: the last id is {last}, but {max(self.seen)} was given")
-        self._add(await ids.take(1))
+        self._record_ids(await ids.take(1))
 
-    def _add(self, ids: range | list[int]) -> None:
-        for one in ids:
-            if one in self.seen:
-                raise HistoryViolation(f"{self.name}: {one} is given twice")
-            self.seen.add(one)
+    def _record_ids(self, ids: range | list[int]) -> None:
+        for new_id in ids:
+            if new_id in self.seen:
+                raise HistoryViolation(f"{self.name}: {new_id} is given twice")
+            self.seen.add(new_id)

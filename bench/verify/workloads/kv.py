@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from quorate.bench.verify.checker.calls import Call, from_plain, to_plain
-from quorate.bench.verify.checker.models.kv import Entries, Entry, KvModel, spelled
+from quorate.bench.verify.checker.models.kv import Entries, Entry, KvModel, encode_transaction
 from quorate.bench.verify.checker.moves import freeze
 from quorate.bench.verify.workloads.histories import (
     History,
@@ -32,16 +32,16 @@ from quorate.primitives.types.kv.handle import (
 from quorate.primitives.wire.codec import encode_key
 from quorate.router.client.openers import Openers
 
-MANY: Final = 12
+RANGE_SIZE: Final = 12
 """A number of entries large enough that they are removed as a range, not one by one."""
-KEPT: Final = 300
+KEPT_REVISIONS: Final = 300
 """Roughly how many revisions a compaction keeps."""
 
 
-def _entry(key: str, entry: KvEntry) -> Entry:
-    place, value = encode_key(key), freeze(entry.value)
+def _to_model_entry(key: str, entry: KvEntry) -> Entry:
+    encoded_key, value = encode_key(key), freeze(entry.value)
     return Entry(
-        place, freeze(key), value, revision=entry.revision, created=entry.created, changes=entry.changes
+        encoded_key, freeze(key), value, revision=entry.revision, created=entry.created, changes=entry.changes
     )
 
 
@@ -74,30 +74,33 @@ class KvWorkload(Workload):
             await self._exchange(entries, runtime)
         elif dice < 13:
             self._value += 1
-            filled = [Put(f"many/{number:02}", self._value) for number in range(MANY)]
-            await self._transact(entries, runtime, [Check("many/00", exists=False)], filled)
+            puts = [Put(f"many/{number:02}", self._value) for number in range(RANGE_SIZE)]
+            await self._transact(entries, runtime, [Check("many/00", exists=False)], puts)
         elif dice < 15:
             await self._transact(entries, runtime, [], [Remove(prefix="many/"), Get(prefix="many/")])
-        elif dice < 19 or len(self._answered) < KEPT:
-            await attempt(runtime, None, lambda: self._look(entries, runtime))
+        elif dice < 19 or len(self._answered) < KEPT_REVISIONS:
+            await attempt(runtime, None, lambda: self._list_random_revision(entries, runtime))
         else:
-            revision = self._answered[-KEPT][1].revision
+            revision = self._answered[-KEPT_REVISIONS][1].revision
             self._compacted = max(self._compacted, revision)
             await attempt(runtime, None, lambda: entries.compact(revision))
 
     async def _exchange(self, entries: Kv, runtime: Runtime) -> None:
         """Reads two entries, and changes both if no other caller has done so."""
-        one, two = runtime.random.sample(self._keys, 2)
-        seen = await self._transact(entries, runtime, [], [Get(one), Get(two)])
-        if seen is None:
+        first_key, second_key = runtime.random.sample(self._keys, 2)
+        read_result = await self._transact(entries, runtime, [], [Get(first_key), Get(second_key)])
+        if read_result is None:
             return
         self._value += 1
         checks = [
             Check(key, revision=0 if entry is None else entry.revision)
-            for key, entry in zip((one, two), seen.results, strict=True)
+            for key, entry in zip((first_key, second_key), read_result.results, strict=True)
         ]
-        changes = [Put(one, self._value), runtime.random.choice((Put(two, self._value), Remove(two)))]
-        await self._transact(entries, runtime, checks, changes, [Get(two), Get(start="k", end="l")])
+        changes = [
+            Put(first_key, self._value),
+            runtime.random.choice((Put(second_key, self._value), Remove(second_key))),
+        ]
+        await self._transact(entries, runtime, checks, changes, [Get(second_key), Get(start="k", end="l")])
 
     async def _transact(
         self,
@@ -107,8 +110,8 @@ class KvWorkload(Workload):
         then: Sequence[AnyStep],
         otherwise: Sequence[AnyStep] = (),
     ) -> TransactionResult | None:
-        words = spelled(checks, then, otherwise)
-        operation = self.history.begin(runtime, f"transact {words}", writes=True)
+        args = encode_transaction(checks, then, otherwise)
+        operation = self.history.begin(runtime, f"transact {args}", writes=True)
         result = await complete(
             operation,
             runtime,
@@ -117,14 +120,14 @@ class KvWorkload(Workload):
             runtime.random.choice(LIMITS_MS),
         )
         if result is not None:
-            self._answered.append((words, result))
+            self._answered.append((args, result))
         return result
 
-    async def _look(self, entries: Kv, runtime: Runtime) -> None:
+    async def _list_random_revision(self, entries: Kv, runtime: Runtime) -> None:
         """Lists the entries, now or at an earlier revision."""
         revision = None
         if self._answered and runtime.random.random() < 0.7:
-            revision = runtime.random.choice(self._answered[-2 * KEPT :])[1].revision
+            revision = runtime.random.choice(self._answered[-2 * KEPT_REVISIONS :])[1].revision
         try:
             await self._list(entries, revision)
         except Compacted as error:
@@ -132,18 +135,22 @@ class KvWorkload(Workload):
                 raise HistoryViolation(f"{self.name}: revision {revision} is gone: {error}") from error
 
     async def _list(self, entries: Kv, revision: int | None) -> Entries:
-        found: list[Entry] = []
+        listed_entries: list[Entry] = []
         async for page in entries.pages(revision=revision):
-            found += [_entry(str(key), entry) for key, entry in page.items]
-            shown = page.position.revision(0)
-            if revision is not None and shown != revision:
-                raise HistoryViolation(f"{self.name}: a page shows revision {shown} instead of {revision}")
-            revision = shown
-        if revision is not None and self._seen.setdefault(revision, tuple(found)) != tuple(found):
+            listed_entries += [_to_model_entry(str(key), entry) for key, entry in page.items]
+            page_revision = page.position.revision(0)
+            if revision is not None and page_revision != revision:
+                raise HistoryViolation(
+                    f"{self.name}: a page shows revision {page_revision} instead of {revision}"
+                )
+            revision = page_revision
+        if revision is not None and self._seen.setdefault(revision, tuple(listed_entries)) != tuple(
+            listed_entries
+        ):
             raise HistoryViolation(
-                f"{self.name}: revision {revision} has {found} after {self._seen[revision]}"
+                f"{self.name}: revision {revision} has {listed_entries} after {self._seen[revision]}"
             )
-        return tuple(found)
+        return tuple(listed_entries)
 
     # --- The judgement --------------------------------------------------------------------------------
 
@@ -160,22 +167,24 @@ class KvWorkload(Workload):
                 if event.revision == last:
                     break
         for revision, seen in self._seen.items():
-            if oldest <= revision <= last and states.at(revision) != seen:
+            if oldest <= revision <= last and states.entries_at(revision) != seen:
                 raise HistoryViolation(
-                    f"{self.name}: revision {revision} was shown as {seen}, but is {states.at(revision)}"
+                    f"{self.name}: revision {revision} was shown as {seen}, but is {states.entries_at(revision)}"
                 )
-        for words, result in self._answered:
+        for args, result in self._answered:
             if result.revision > oldest:
-                self._judge(words, result, states)
-        there = await self._list(entries, None)
-        if there != states.at(last) or len(there) != await entries.size():
-            raise HistoryViolation(f"{self.name}: has {there} at the end instead of {states.at(last)}")
+                self._check_transaction(args, result, states)
+        final_entries = await self._list(entries, None)
+        if final_entries != states.entries_at(last) or len(final_entries) != await entries.size():
+            raise HistoryViolation(
+                f"{self.name}: has {final_entries} at the end instead of {states.entries_at(last)}"
+            )
         check_real_time(self.history.operations)
 
-    def _judge(self, words: list[Any], result: TransactionResult, states: _States) -> None:
-        call = Call("a caller", 0, "kv", name=self.name, op="transact", args=words)
+    def _check_transaction(self, args: list[Any], result: TransactionResult, states: _States) -> None:
+        call = Call("a caller", 0, "kv", name=self.name, op="transact", args=args)
         call.outcome, call.result, call.position = "ok", from_plain(to_plain(result)), result.revision
-        before, after = states.at(result.revision - 1), states.at(result.revision)
+        before, after = states.entries_at(result.revision - 1), states.entries_at(result.revision)
         if KvModel().effect(call).step((before, result.revision - 1)) != ((after, result.revision),):
             raise HistoryViolation(f"{self.name}: {call} at {before} led to {after}")
 
@@ -189,31 +198,31 @@ class _States:
         self._states: Final = [entries]
         self._values: Final[set[tuple[str, str]]] = set()
 
-    def at(self, revision: int) -> Entries:
+    def entries_at(self, revision: int) -> Entries:
         """The entries at a revision."""
         return self._states[bisect_right(self._revisions, revision) - 1]
 
     def take(self, event: Any) -> None:
         """Applies the watch's next event, and stores the resulting entries under the event's revision."""
-        now = {entry.place: entry for entry in self._states[-1]}
+        current = {entry.place: entry for entry in self._states[-1]}
         if event.kind == "put":
-            place, key, value = encode_key(event.key), freeze(event.key), freeze(event.value)
-            old = now.get(place)
+            encoded_key, key, value = encode_key(event.key), freeze(event.key), freeze(event.value)
+            old = current.get(encoded_key)
             created, changes = (event.revision, 1) if old is None else (old.created, old.changes + 1)
-            now[place] = Entry(place, key, value, event.revision, created, changes=changes)
+            current[encoded_key] = Entry(encoded_key, key, value, event.revision, created, changes=changes)
             if (key, value) in self._values:
                 raise HistoryViolation(f"{self._name}: {key} got the value {value} twice")
             self._values.add((key, value))
         elif event.kind == "removed":
-            del now[encode_key(event.key)]
+            del current[encode_key(event.key)]
         elif event.kind == "range_removed":
-            now = {place: entry for place, entry in now.items() if entry.key[1:-1] not in event.value}
+            current = {place: entry for place, entry in current.items() if entry.key[1:-1] not in event.value}
         else:
             raise HistoryViolation(f"{self._name}: unexpected {event}")
         if event.revision != self._revisions[-1]:
             self._revisions.append(event.revision)
             self._states.append(())
-        self._states[-1] = tuple(sorted(now.values()))
+        self._states[-1] = tuple(sorted(current.values()))
 
 
 class KvLeaseWorkload(Workload):
@@ -225,18 +234,18 @@ class KvLeaseWorkload(Workload):
 
     def __init__(self, name: str = "servers") -> None:
         super().__init__(name)
-        self._made = 0
-        self._gone: set[int] = set()
+        self._call_count = 0
+        self._must_expire: set[int] = set()
         """Leases that must have expired before the final check completes."""
-        self._kept: dict[Openers, list[int]] = {}
+        self._session_leases: dict[Openers, list[int]] = {}
         """By client: the leases that end when that client dies."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, dice = client.kv(self.name), runtime.random.randrange(10)
-        self._made += 1
-        prefix, count = f"{self._made}/", runtime.random.choice((1, 3, MANY))
+        self._call_count += 1
+        prefix, count = f"{self._call_count}/", runtime.random.choice((1, 3, RANGE_SIZE))
 
-        async def for_a_while() -> None:
+        async def revoked_lease_case() -> None:
             lease = await entries.grant()
             if not await self._fill(entries, prefix, count, lease.number, lambda: lease.lost):
                 return
@@ -244,13 +253,13 @@ class KvLeaseWorkload(Workload):
                 await entries.remove_range(prefix=prefix)
             elif await entries.size(prefix=prefix) != count and not lease.lost:
                 raise HistoryViolation(f"{self.name}: entries ended before the lease {lease.number}")
-            if await lease.revoke() and (found := await entries.size(prefix=prefix)):
-                raise HistoryViolation(f"{self.name}: {found} entries outlive the lease {lease.number}")
+            if await lease.revoke() and (remaining := await entries.size(prefix=prefix)):
+                raise HistoryViolation(f"{self.name}: {remaining} entries outlive the lease {lease.number}")
 
-        async def for_a_time() -> None:
+        async def ttl_lease_case() -> None:
             begun_ms = runtime.now_ms()
             lease = await entries.grant(self.TTL_MS / 1000)
-            self._gone.add(lease.number)
+            self._must_expire.add(lease.number)
 
             def may_have_ended() -> bool:
                 return runtime.now_ms() - begun_ms >= self.TTL_MS // 2
@@ -259,17 +268,17 @@ class KvLeaseWorkload(Workload):
                 return
             if dice == 6 and await lease.renew():
                 begun_ms = runtime.now_ms()
-            found = await entries.size(prefix=prefix)
-            if found != count and runtime.now_ms() - begun_ms < self.TTL_MS // 2:
+            size = await entries.size(prefix=prefix)
+            if size != count and runtime.now_ms() - begun_ms < self.TTL_MS // 2:
                 raise HistoryViolation(f"{self.name}: entries ended before the lease {lease.number}")
 
-        async def with_the_client() -> None:
+        async def session_lease_case() -> None:
             lease = await entries.grant()
-            self._kept.setdefault(client, []).append(lease.number)
+            self._session_leases.setdefault(client, []).append(lease.number)
             await self._fill(entries, prefix, count, lease.number, lambda: lease.lost)
 
-        do = for_a_while if dice < 5 else for_a_time if dice < 8 else with_the_client
-        await attempt(runtime, runtime.random.choice(LIMITS_MS), do)
+        case = revoked_lease_case if dice < 5 else ttl_lease_case if dice < 8 else session_lease_case
+        await attempt(runtime, runtime.random.choice(LIMITS_MS), case)
 
     async def _fill(
         self, entries: Kv, prefix: str, count: int, lease: int, may_have_ended: Callable[[], bool]
@@ -287,11 +296,11 @@ class KvLeaseWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         entries = client.kv(self.name)
         while True:
-            there = {lease async for lease in entries.leases()}
-            found = {value async for _, value in entries.items()}
-            if not self._gone & there and not found - there:
+            live_leases = {lease async for lease in entries.leases()}
+            leases_of_entries = {value async for _, value in entries.items()}
+            if not self._must_expire & live_leases and not leases_of_entries - live_leases:
                 break
             await runtime.sleep_ms(500)  # Wait for TTLs and the sessions of dead clients to expire.
 
-    def died(self, client: Openers) -> None:
-        self._gone.update(self._kept.pop(client, ()))
+    def on_client_died(self, client: Openers) -> None:
+        self._must_expire.update(self._session_leases.pop(client, ()))

@@ -9,7 +9,7 @@ from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.router.client.openers import Openers
 
-FIRST_MAX: Final = 4
+COUNT_MAX: Final = 4
 """The highest count that a caller sets."""
 
 
@@ -28,20 +28,20 @@ class LatchWorkload(Workload):
         kind, limit_ms = random.randrange(10), random.choice(LIMITS_MS)
         if kind < 4:
             n = random.randint(1, 2)
-            left = await attempt(runtime, limit_ms, lambda: latch.count_down(n))
-            if left is not None and not 0 <= left < FIRST_MAX:
-                raise HistoryViolation(f"{self.name}: {left} is left of at most {FIRST_MAX}")
+            remaining = await attempt(runtime, limit_ms, lambda: latch.count_down(n))
+            if remaining is not None and not 0 <= remaining < COUNT_MAX:
+                raise HistoryViolation(f"{self.name}: {remaining} is left of at most {COUNT_MAX}")
         elif kind < 7:
             await attempt(runtime, random.choice((20, 300, 2000)), latch.wait)
         elif kind < 9:
             await attempt(runtime, limit_ms, latch.count)
         else:
-            count = random.randint(1, FIRST_MAX)
+            count = random.randint(1, COUNT_MAX)
             await attempt(runtime, limit_ms, lambda: latch.reset(count))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         latch = client.latch(self.name)
-        await latch.reset(FIRST_MAX)
+        await latch.reset(COUNT_MAX)
         passed: list[bool] = []
 
         async def wait() -> None:
@@ -50,7 +50,7 @@ class LatchWorkload(Workload):
 
         async def count_down() -> None:
             while len(passed) < 2:  # A call of unknown outcome may set the count once more.
-                await latch.count_down(FIRST_MAX)
+                await latch.count_down(COUNT_MAX)
                 await runtime.sleep_ms(50)
 
         await runtime.together([wait, wait, count_down])

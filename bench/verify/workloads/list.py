@@ -16,18 +16,18 @@ class ListWorkload(QueueWorkload):
         super().__init__(name)
 
     async def _append(self, client: Openers, elements: list[int]) -> None:
-        of = client.list(self.name)
+        handle = client.list(self.name)
         if len(elements) == 1:
-            await of.append(elements[0])
+            await handle.append(elements[0])
         else:
-            await of.extend(elements)
+            await handle.extend(elements)
 
     async def _take(self, client: Openers, runtime: Runtime, *, wait: bool) -> None:
         await super()._take(client, runtime, wait=False)
 
-    async def _shift(self, client: Openers, *, wait: bool) -> int | None:
+    async def _pop_first(self, client: Openers, *, wait: bool) -> int | None:
         try:
-            found: int = await client.list(self.name).pop(0)
+            element: int = await client.list(self.name).pop(0)
         except IndexError:
             return None
-        return found
+        return element

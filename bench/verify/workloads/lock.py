@@ -17,7 +17,7 @@ HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)
 """States of a grant that exclude any other holder."""
 
 
-class Fenced:
+class FencedNumber:
     """A number outside the cluster that a lock guards. It refuses fencing tokens below the highest that it
     has seen."""
 
@@ -53,25 +53,25 @@ class LockWorkload(Workload):
 
     def __init__(self, name: str = "guard") -> None:
         super().__init__(name)
-        self.guarded = Fenced()
+        self.guarded = FencedNumber()
         self.grants = 0
-        self._granted_last = 0
+        self._last_token = 0
         self._holders: dict[int, tuple[Openers, Held]] = {}
         """By token, the grants whose release has not begun, each with its client."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         limit = runtime.random.choice((100, 1000, 10_000, 60_000))
         wait = runtime.random.randrange(5) > 0
-        grant = await attempt(runtime, limit, lambda: self._ask(client, wait), self.name)
+        grant = await attempt(runtime, limit, lambda: self._acquire(client, wait), self.name)
         if grant is not None:
-            self._granted(client, grant)
+            self._on_granted(client, grant)
             await self._use(grant, runtime)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        grant = await self._ask(client, True)
+        grant = await self._acquire(client, True)
         if grant is None:
             raise HistoryViolation(f"{self.name}: a waiting call was refused the lock")
-        self._granted(client, grant)
+        self._on_granted(client, grant)
         del self._holders[grant.token]
         await grant.release()
         if self.guarded.number != self.guarded.changes:
@@ -79,32 +79,32 @@ class LockWorkload(Workload):
                 f"{self.name}: after {self.guarded.changes} increments the number is {self.guarded.number}"
             )
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         for token in [token for token, (holder, _) in self._holders.items() if holder is client]:
             del self._holders[token]
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
         """Acquires the lock and returns the grant. Returns None if it was refused, which may happen only
         without ``wait``."""
         lock = client.lock(self.name)
         return await (lock.acquire() if wait else lock.try_acquire())
 
-    def _granted(self, client: Openers, grant: Held) -> None:
+    def _on_granted(self, client: Openers, grant: Held) -> None:
         if grant.state not in HELD:
             raise HistoryViolation(f"{self.name}: a new grant is already {grant.state}")
-        self._check(grant, [held for _, held in self._holders.values() if held.state in HELD])
+        self._check_grant(grant, [held for _, held in self._holders.values() if held.state in HELD])
         self.grants += 1
         self._holders[grant.token] = (client, grant)
 
-    def _check(self, grant: Held, others: list[Held]) -> None:
+    def _check_grant(self, grant: Held, others: list[Held]) -> None:
         """Raises HistoryViolation if the grant cannot have been given while ``others`` are held."""
         for other in others:
             raise HistoryViolation(
                 f"{self.name}: {grant.token} is granted while {other.token} is {other.state}"
             )
-        if grant.token <= self._granted_last:
-            raise HistoryViolation(f"{self.name}: token {grant.token} is granted after {self._granted_last}")
-        self._granted_last = grant.token
+        if grant.token <= self._last_token:
+            raise HistoryViolation(f"{self.name}: token {grant.token} is granted after {self._last_token}")
+        self._last_token = grant.token
 
     async def _use(self, grant: Held, runtime: Runtime) -> None:
         await self._work(grant, runtime)
@@ -116,7 +116,7 @@ class LockWorkload(Workload):
         """Increments the fenced number, with a pause between the read and the write."""
         number = self.guarded.read(grant.token)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 5, 50, 400, 3000)))
-        sure = grant.state in HELD
-        done = number is not None and self.guarded.write(grant.token, number + 1)
-        if sure and not done:
+        is_held = grant.state in HELD
+        is_written = number is not None and self.guarded.write(grant.token, number + 1)
+        if is_held and not is_written:
             raise HistoryViolation(f"{self.name}: token {grant.token} is outdated while its grant is held")

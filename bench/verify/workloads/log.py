@@ -36,7 +36,7 @@ class LogWorkload(Workload):
         self._appended = 0
         self._values: dict[int, int] = {}
         """The entry that was seen at each index."""
-        self._wanted = dict.fromkeys([f"consumer {number}" for number in range(CONSUMERS)], 0)
+        self._next_indexes = dict.fromkeys([f"consumer {number}" for number in range(CONSUMERS)], 0)
         """By consumer, the index after the last entry that it got."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -48,30 +48,30 @@ class LogWorkload(Workload):
             index = runtime.random.choice(list(self._values))
             entry = await attempt(runtime, None, lambda: log.get(index))
             if entry is not None:
-                self._see(entry)
+                self._record_entry(entry)
         else:
             await self._consume(log, runtime)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        found = [entry async for entry in client.log(self.name).read()]
-        self._check_beginning(found)
-        for entry in found:
-            self._see(entry)
-        if lost := self._values.keys() - {entry.index for entry in found} - self._gone(found):
+        entries = [entry async for entry in client.log(self.name).read()]
+        self._check_beginning(entries)
+        for entry in entries:
+            self._record_entry(entry)
+        if lost := self._values.keys() - {entry.index for entry in entries} - self._trimmed_indexes(entries):
             raise HistoryViolation(f"{self.name}: the entries {sorted(lost)} are lost")
-        if len({entry.value for entry in found}) < len(found):
+        if len({entry.value for entry in entries}) < len(entries):
             raise HistoryViolation(f"{self.name}: a value is appended twice")
         check_real_time(self.history.operations)
 
-    def _check_beginning(self, found: list[LogEntry]) -> None:
-        if found and found[0].index != 0:
-            raise HistoryViolation(f"{self.name}: begins at {found[0].index}, though nothing was removed")
+    def _check_beginning(self, entries: list[LogEntry]) -> None:
+        if entries and entries[0].index != 0:
+            raise HistoryViolation(f"{self.name}: begins at {entries[0].index}, though nothing was removed")
 
-    def _gone(self, found: list[LogEntry]) -> set[int]:
+    def _trimmed_indexes(self, entries: list[LogEntry]) -> set[int]:
         """Returns the indexes of the entries that retention may have removed."""
         return set()
 
-    def _see(self, entry: LogEntry) -> None:
+    def _record_entry(self, entry: LogEntry) -> None:
         value = entry.value
         if type(value) is not int or self._values.setdefault(entry.index, value) != value:
             raise HistoryViolation(
@@ -85,29 +85,29 @@ class LogWorkload(Workload):
         limit_ms = runtime.random.choice(LIMITS_MS)
         index = await complete(operation, runtime, lambda: log.append(value), lambda index: index, limit_ms)
         if index is not None:
-            self._see(LogEntry(index, value, 0))
+            self._record_entry(LogEntry(index, value, 0))
 
     async def _consume(self, log: Log, runtime: Runtime) -> None:
         """Reads as a consumer for a while. Other callers may read under the same consumer name."""
-        name = runtime.random.choice(list(self._wanted))
-        most = runtime.random.choice((1, 5, 150))
+        name = runtime.random.choice(list(self._next_indexes))
+        stop_every = runtime.random.choice((1, 5, 150))
 
         async def read() -> None:
-            wanted: int | None = None
+            next_index: int | None = None
             async for entry in log.consume(name):
-                self._see(entry)
-                self._check_order(name, entry.index, wanted)
-                wanted = entry.index + 1
-                self._wanted[name] = max(self._wanted[name], wanted)
-                if entry.index % most == 0:
+                self._record_entry(entry)
+                self._check_order(name, entry.index, next_index)
+                next_index = entry.index + 1
+                self._next_indexes[name] = max(self._next_indexes[name], next_index)
+                if entry.index % stop_every == 0:
                     break
 
         await attempt(runtime, runtime.random.choice((50, 500, 3000)), read)
 
-    def _check_order(self, name: str, index: int, wanted: int | None) -> None:
-        if (index > self._wanted[name]) if wanted is None else (index != wanted):
+    def _check_order(self, name: str, index: int, next_index: int | None) -> None:
+        if (index > self._next_indexes[name]) if next_index is None else (index != next_index):
             raise HistoryViolation(
-                f"{self.name}: {name} gets {index} instead of {wanted or self._wanted[name]}"
+                f"{self.name}: {name} gets {index} instead of {next_index or self._next_indexes[name]}"
             )
 
 
@@ -127,34 +127,34 @@ class RetentionWorkload(LogWorkload):
         await super()._append(log, runtime)
 
     async def _consume(self, log: Log, runtime: Runtime) -> None:
-        name = runtime.random.choice(list(self._wanted))
+        name = runtime.random.choice(list(self._next_indexes))
 
         async def read() -> None:
             expected = await log.saved(name)
             try:
                 async for entry in log.consume(name):
-                    self._see(entry)
+                    self._record_entry(entry)
                     # Another reader with the same consumer name may just have got EntriesMissed, and saved
                     # the log's first index as its position.
                     if (
                         expected is not None
-                        and entry.index > max(expected, self._wanted[name])
+                        and entry.index > max(expected, self._next_indexes[name])
                         and entry.index > (await log.saved(name) or 0)
                     ):
                         raise HistoryViolation(f"{self.name}: {name} misses entries without EntriesMissed")
                     expected = entry.index + 1
-                    self._wanted[name] = max(self._wanted[name], expected)
+                    self._next_indexes[name] = max(self._next_indexes[name], expected)
                     if runtime.random.random() < 0.2:
                         break
-            except EntriesMissed as received:
-                self._wanted[name] = max(self._wanted[name], received.first)
+            except EntriesMissed as missed:
+                self._next_indexes[name] = max(self._next_indexes[name], missed.first)
 
         await attempt(runtime, runtime.random.choice((50, 500, 3000)), read)
 
-    def _check_beginning(self, found: list[LogEntry]) -> None:
-        if len(found) > self.KEPT:
-            raise HistoryViolation(f"{self.name}: keeps {len(found)} entries instead of {self.KEPT}")
+    def _check_beginning(self, entries: list[LogEntry]) -> None:
+        if len(entries) > self.KEPT:
+            raise HistoryViolation(f"{self.name}: keeps {len(entries)} entries instead of {self.KEPT}")
 
-    def _gone(self, found: list[LogEntry]) -> set[int]:
-        first = found[0].index if found else 0
+    def _trimmed_indexes(self, entries: list[LogEntry]) -> set[int]:
+        first = entries[0].index if entries else 0
         return {index for index in self._values if index < first}

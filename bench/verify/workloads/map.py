@@ -11,7 +11,7 @@ from quorate.bench.verify.workloads.histories import (
     attempt,
     check_real_time,
     complete,
-    place,
+    require_position,
 )
 from quorate.bench.verify.workloads.lock import LockWorkload
 from quorate.bench.verify.workloads.runtime import Runtime
@@ -69,7 +69,7 @@ class RegisterWorkload(Workload):
         registers = self._open(client)
         for key in self._keys:
             await self._read(registers, runtime, key)
-            self._judge(key)
+            self._check_key(key)
 
     def _open(self, client: Openers) -> Registers:
         return client.map(self.name, pinned=self._pinned)
@@ -77,15 +77,19 @@ class RegisterWorkload(Workload):
     async def _put(self, registers: Registers, runtime: Runtime, key: str) -> None:
         value, operation = self._begin_write(runtime, key, "put")
         limit_ms = runtime.random.choice(LIMITS_MS)
-        await complete(operation, runtime, lambda: registers.put(key, value), lambda found: found, limit_ms)
+        await complete(
+            operation, runtime, lambda: registers.put(key, value), lambda revision: revision, limit_ms
+        )
 
     async def _replace(self, registers: Registers, runtime: Runtime, key: str, revision: int) -> None:
         value, operation = self._begin_write(runtime, key, f"replace at {revision}")
         call = registers.replace
-        done = await complete(operation, runtime, lambda: call(key, value, revision=revision), lambda _: None)
-        if done:
+        is_replaced = await complete(
+            operation, runtime, lambda: call(key, value, revision=revision), lambda _: None
+        )
+        if is_replaced:
             self._replaced[value] = revision
-        elif done is not None:
+        elif is_replaced is not None:
             operation.is_void = True
 
     def _begin_write(self, runtime: Runtime, key: str, label: str) -> tuple[int, Operation]:
@@ -103,31 +107,33 @@ class RegisterWorkload(Workload):
             operation, runtime, lambda: registers.entry(key), lambda entry: entry.revision if entry else 0
         )
         if entry is not None:
-            self._learn(key, entry.value, entry.revision)
+            self._record_read(key, entry.value, entry.revision)
         return operation.position
 
-    def _learn(self, key: str, value: object, revision: int) -> None:
+    def _record_read(self, key: str, value: object, revision: int) -> None:
         """Notes that a read returned ``value`` with ``revision``."""
         if not isinstance(value, int) or value not in self._written:
             raise HistoryViolation(f"{key} holds {value!r}, which was never written")
-        at, operation = self._written[value]
-        if at != key or operation.is_void or operation.position not in (None, revision):
+        written_key, operation = self._written[value]
+        if written_key != key or operation.is_void or operation.position not in (None, revision):
             raise HistoryViolation(f"{key} holds {value!r} at {revision}, but {operation} wrote it")
         operation.position = revision
 
-    def _judge(self, key: str) -> None:
+    def _check_key(self, key: str) -> None:
         operations = self._histories[key].operations
         check_real_time(operations)
-        for at, operation in self._written.values():
-            if at == key and operation.is_void and operation.position is not None:
+        for written_key, operation in self._written.values():
+            if written_key == key and operation.is_void and operation.position is not None:
                 raise HistoryViolation(f"{operation} was refused, but took effect")
-        revisions = sorted(place(one) for one in operations if one.writes and one.position is not None)
+        revisions = sorted(
+            require_position(one) for one in operations if one.writes and one.position is not None
+        )
         if len(set(revisions)) != len(revisions):
             raise HistoryViolation(f"{key}: two writes have the same revision, among {revisions}")
-        for value, asked in self._replaced.items():
-            at, operation = self._written[value]
-            if at == key and operation.position is not None:
-                between = [one for one in revisions if asked < one < operation.position]
+        for value, expected_revision in self._replaced.items():
+            written_key, operation = self._written[value]
+            if written_key == key and operation.position is not None:
+                between = [one for one in revisions if expected_revision < one < operation.position]
                 if between:
                     raise HistoryViolation(f"{operation} succeeded, but the entry had changed at {between}")
 
@@ -141,7 +147,7 @@ class KeyLockWorkload(LockWorkload):
     def __init__(self, name: str = "guarded") -> None:
         super().__init__(name)
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
         lock = client.map(self.name).lock("key")
         return await (lock.acquire() if wait else lock.try_acquire())
 
@@ -153,17 +159,17 @@ class PresenceWorkload(Workload):
 
     def __init__(self, name: str = "members") -> None:
         super().__init__(name)
-        self._gone: set[str] = set()
+        self._dead_keys: set[str] = set()
         """Keys of clients that have died."""
         self._names: dict[Openers, str] = {}
-        self._named = 0
+        self._key_count = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         key = self._names.get(client)
         if key is None:
             # No key is used twice, so an entry of a dead client is recognised by its key.
-            self._named += 1
-            key = self._names[client] = f"m{self._named}"
+            self._key_count += 1
+            key = self._names[client] = f"m{self._key_count}"
         members = client.map(self.name, pinned=True)
         kind = runtime.random.randrange(4)
         if kind < 2:
@@ -177,11 +183,11 @@ class PresenceWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         members = client.map(self.name, pinned=True)
         while True:
-            found = [value async for value in members.values()]
-            if not self._gone.intersection(found):
+            owners = [value async for value in members.values()]
+            if not self._dead_keys.intersection(owners):
                 break
             await runtime.sleep_ms(500)  # Wait for the sessions of recently dead clients to expire.
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         if client in self._names:
-            self._gone.add(self._names.pop(client))
+            self._dead_keys.add(self._names.pop(client))

@@ -25,54 +25,58 @@ class MultimapWorkload(Workload):
         self._history = History()
         self._puts: list[Operation] = []
         """By value: the call that put it to the key "kept"."""
-        self._changed = [f"changed {number}" for number in range(keys)]
+        self._other_keys = [f"changed {number}" for number in range(keys)]
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        of = client.multimap(self.name, pinned=True)
+        multimap = client.multimap(self.name, pinned=True)
         if runtime.random.randrange(4):
             # Few timeouts: the checker tries each call of unknown outcome at every place in the order.
             limit_ms = 2000 if runtime.random.randrange(8) == 0 else None
-            await attempt(runtime, limit_ms, self._change(of, runtime))
+            await attempt(runtime, limit_ms, self._pick_operation(multimap, runtime))
             return
         limit_ms = runtime.random.choice(LIMITS_MS)
         value = len(self._puts)
         operation = self._history.begin(runtime, f"put {value}", writes=True)
         self._puts.append(operation)
-        is_new = await complete(operation, runtime, lambda: of.put("kept", value), lambda _: None, limit_ms)
+        is_new = await complete(
+            operation, runtime, lambda: multimap.put("kept", value), lambda _: None, limit_ms
+        )
         if is_new is False:
             raise HistoryViolation(f"{self.name}: {operation} found its value, which no other call puts")
 
-    def _change(self, of: Multimap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
-        key, value = runtime.random.choice(self._changed), runtime.random.randrange(4)
+    def _pick_operation(self, multimap: Multimap, runtime: Runtime) -> Callable[[], Awaitable[Any]]:
+        key, value = runtime.random.choice(self._other_keys), runtime.random.randrange(4)
         return runtime.random.choice(
             (
-                partial(of.put, key, value),
-                partial(of.put, key, value),
-                partial(of.put, key, value),
-                partial(of.remove, key, value),
-                partial(of.remove, key, value),
-                partial(of.replace_values, key, [value, 3 - value]),
-                partial(of.remove_all, key),
-                partial(of.contains, key, value),
-                partial(of.get, key),
+                partial(multimap.put, key, value),
+                partial(multimap.put, key, value),
+                partial(multimap.put, key, value),
+                partial(multimap.remove, key, value),
+                partial(multimap.remove, key, value),
+                partial(multimap.replace_values, key, [value, 3 - value]),
+                partial(multimap.remove_all, key),
+                partial(multimap.contains, key, value),
+                partial(multimap.get, key),
             )
         )
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        of = client.multimap(self.name, pinned=True)
-        found: dict[Any, list[Any]] = {}
-        async for key, value in of.items():
-            found.setdefault(key, []).append(value)
-        for key in ("kept", *self._changed):
-            values = await of.get(key)
-            if values != found.get(key, []):
-                raise HistoryViolation(f"{self.name}: {key!r} has {values}, but lists {found.get(key)}")
-        sizes = await of.size(), await of.key_count()
-        if sizes != (sum(map(len, found.values())), len(found)):
-            raise HistoryViolation(f"{self.name}: sizes of {sizes}, but it has {found}")
-        self._judge(found.get("kept", []))
+        multimap = client.multimap(self.name, pinned=True)
+        values_by_key: dict[Any, list[Any]] = {}
+        async for key, value in multimap.items():
+            values_by_key.setdefault(key, []).append(value)
+        for key in ("kept", *self._other_keys):
+            values = await multimap.get(key)
+            if values != values_by_key.get(key, []):
+                raise HistoryViolation(
+                    f"{self.name}: {key!r} has {values}, but lists {values_by_key.get(key)}"
+                )
+        sizes = await multimap.size(), await multimap.key_count()
+        if sizes != (sum(map(len, values_by_key.values())), len(values_by_key)):
+            raise HistoryViolation(f"{self.name}: sizes of {sizes}, but it has {values_by_key}")
+        self._check_puts(values_by_key.get("kept", []))
 
-    def _judge(self, values: list[int]) -> None:
+    def _check_puts(self, values: list[int]) -> None:
         """Checks that every put took effect once, and in the order of the calls."""
         missing = set(range(len(self._puts))) - set(values)
         lost = [self._puts[value] for value in missing if self._puts[value].ended_ms is not None]

@@ -10,12 +10,12 @@ from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.types.map.handle import Map
 from quorate.router.client.openers import Openers
 
-SPREAD: Final = "wide"
-NAMES: Final = (SPREAD, "narrow")
+PARTITIONED_NAME: Final = "wide"
+NAMES: Final = (PARTITIONED_NAME, "narrow")
 KEYS: Final = ("a", "b", "c")
 
 
-class _Named:
+class _MapHistory:
     """The puts into one map, and its deletions."""
 
     __slots__ = ("deletions", "puts")
@@ -25,19 +25,21 @@ class _Named:
         """The put operations, by key and then by value. No value is used twice."""
         self.deletions: list[Operation] = []
 
-    def gone(self, put: Operation, before_ms: int) -> bool:
+    def is_surely_deleted(self, put: Operation, before_ms: int) -> bool:
         """Whether a deletion certainly came after the put and ended before ``before_ms``."""
         return put.ended_ms is not None and any(
-            one.ended_ms is not None and put.ended_ms < one.begun_ms and one.ended_ms < before_ms
-            for one in self.deletions
+            deletion.ended_ms is not None
+            and put.ended_ms < deletion.begun_ms
+            and deletion.ended_ms < before_ms
+            for deletion in self.deletions
         )
 
-    def may_be_gone(self, put: Operation, until_ms: int, but: Operation | None = None) -> bool:
-        """Whether a deletion other than ``but`` may have come after the put and before ``until_ms``."""
+    def may_be_deleted(self, put: Operation, until_ms: int, excluded: Operation | None = None) -> bool:
+        """Whether a deletion other than ``excluded`` may have come after the put and before ``until_ms``."""
         return any(
-            one.begun_ms <= until_ms and (one.ended_ms is None or one.ended_ms >= put.begun_ms)
-            for one in self.deletions
-            if one is not but and not one.is_void
+            deletion.begun_ms <= until_ms and (deletion.ended_ms is None or deletion.ended_ms >= put.begun_ms)
+            for deletion in self.deletions
+            if deletion is not excluded and not deletion.is_void
         )
 
 
@@ -51,7 +53,7 @@ class NamesWorkload(Workload):
         super().__init__()
         self.deleted = 0
         """Deletions of a map that existed."""
-        self._known = {name: _Named() for name in NAMES}
+        self._histories = {name: _MapHistory() for name in NAMES}
         self._values = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -77,31 +79,33 @@ class NamesWorkload(Workload):
                 await self._read(entries, runtime, name, key)
 
     async def _delete(self, entries: Map, runtime: Runtime, name: str) -> None:
-        known = self._known[name]
+        history = self._histories[name]
         operation = Operation(runtime.now_ms(), f"delete {name}", True)
-        known.deletions.append(operation)
-        found = await complete(
+        history.deletions.append(operation)
+        existed = await complete(
             operation, runtime, entries.delete, lambda _: None, runtime.random.choice(LIMITS_MS)
         )
-        if found:
+        if existed:
             self.deleted += 1
-        elif found is False:
-            for puts in known.puts.values():
+        elif existed is False:
+            for puts in history.puts.values():
                 for put in puts.values():
-                    there = put.ended_ms is not None and put.ended_ms < operation.begun_ms
-                    if there and not known.may_be_gone(put, runtime.now_ms(), operation):
+                    was_stored = put.ended_ms is not None and put.ended_ms < operation.begun_ms
+                    if was_stored and not history.may_be_deleted(put, runtime.now_ms(), operation):
                         raise HistoryViolation(f"{operation} found nothing, but {put} was there")
 
     async def _put(self, entries: Map, runtime: Runtime, name: str, key: str) -> None:
         self._values += 1
         value = self._values
         operation = Operation(runtime.now_ms(), f"put {name} {key} {value}", True)
-        self._known[name].puts[key][value] = operation
+        self._histories[name].puts[key][value] = operation
         limit_ms = runtime.random.choice(LIMITS_MS)
-        await complete(operation, runtime, lambda: entries.put(key, value), lambda found: found, limit_ms)
+        await complete(
+            operation, runtime, lambda: entries.put(key, value), lambda revision: revision, limit_ms
+        )
 
     async def _read(self, entries: Map, runtime: Runtime, name: str, key: str) -> None:
-        known = self._known[name]
+        history = self._histories[name]
         operation = Operation(runtime.now_ms(), f"read {name} {key}", False)
         returned: list[int | None] = []
 
@@ -112,18 +116,18 @@ class NamesWorkload(Workload):
 
         if not await complete(operation, runtime, read, lambda _: None):
             return
-        puts, value = known.puts[key], returned[0]
+        puts, value = history.puts[key], returned[0]
         if value is None:
             for put in puts.values():
-                there = put.ended_ms is not None and put.ended_ms < operation.begun_ms
-                if there and not known.may_be_gone(put, runtime.now_ms()):
+                was_stored = put.ended_ms is not None and put.ended_ms < operation.begun_ms
+                if was_stored and not history.may_be_deleted(put, runtime.now_ms()):
                     raise HistoryViolation(f"{operation} found nothing, but {put} was there")
             return
         if value not in puts or puts[value].is_void:
             raise HistoryViolation(f"{operation} found {value}, which was never put there")
-        if known.gone(puts[value], operation.begun_ms):
+        if history.is_surely_deleted(puts[value], operation.begun_ms):
             raise HistoryViolation(f"{operation} found {value}, which had been deleted: {puts[value]}")
 
 
 def _open(client: Openers, name: str) -> Map:
-    return client.map(name, partitions=4) if name == SPREAD else client.map(name, pinned=True)
+    return client.map(name, partitions=4) if name == PARTITIONED_NAME else client.map(name, pinned=True)

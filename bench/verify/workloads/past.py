@@ -11,10 +11,10 @@ import trio
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
-from quorate.bench.verify.workloads.sweep import TTL_SECONDS, TURNS, listing
+from quorate.bench.verify.workloads.sweep import TTL_SECONDS, TURNS, read_initial_events
 from quorate.bench.verify.workloads.workload import LIMITS_MS, ScriptedWorkload
 from quorate.primitives.errors import CommandRefused, Compacted, OutcomeUnknown
-from quorate.primitives.types.etcd.machine_entries import PASSED_MAX
+from quorate.primitives.types.etcd.machine_entries import SCANNED_MAX
 from quorate.primitives.types.etcd.wire import (
     WIDTH_MAX,
     EtcdCheck,
@@ -30,11 +30,11 @@ LARGE_TURN: Final = 20
 """The number of the one call of this workload that fills a large key space."""
 
 
-async def _listed(handle: Any) -> list[Any]:
-    return [[event.key, event.value] for event in await listing(handle)]
+async def _list_by_watch(handle: Any) -> list[Any]:
+    return [[event.key, event.value] for event in await read_initial_events(handle)]
 
 
-async def _change(handle: Any, revision: int) -> list[Any]:
+async def _read_change(handle: Any, revision: int) -> list[Any]:
     async with handle.watch(revision=revision - 1) as events:
         event = await anext(events)
     return [event.revision, event.key, event.value]
@@ -51,10 +51,10 @@ async def _revoke(handle: Any, lease: int) -> bool:
 
 
 _METHODS: Final[dict[str, Callable[..., Any]]] = {
-    "tree listed": _listed,
-    "log listed": _listed,
+    "tree listed": _list_by_watch,
+    "log listed": _list_by_watch,
     "log retain": lambda log, entries: log.retain(entries=entries),
-    "kv listed": _listed,
+    "kv listed": _list_by_watch,
     "kv grant": _grant,
     "kv revoke": _revoke,
     "kv renew": lambda kv, lease: kv.lease(lease).renew(),
@@ -62,7 +62,7 @@ _METHODS: Final[dict[str, Callable[..., Any]]] = {
     "kv lease_keys": lambda kv, lease: kv.lease(lease).keys(),
     "kv put_leased": lambda kv, key, value, lease: kv.put(key, value, lease=lease),
     "kv items": lambda kv, revision: kv.items(revision=revision),
-    "etcd change": _change,
+    "etcd change": _read_change,
     "etcd grant": lambda etcd, ttl, lease: etcd.grant(ttl, lease=lease),
     "etcd range": lambda etcd, revision: etcd.range(revision=revision),
     "etcd size": lambda etcd, revision: etcd.size(revision=revision),
@@ -70,7 +70,7 @@ _METHODS: Final[dict[str, Callable[..., Any]]] = {
 """Implements the recorded operations that are not simply a handle's method with positional arguments."""
 
 
-class _Object:
+class _RecordedObject:
     """Makes recorded calls on one object."""
 
     def __init__(self, client: Openers, runtime: Runtime, kind: str, name: str) -> None:
@@ -80,23 +80,23 @@ class _Object:
 
     async def call(self, op: str, *args: Any, limit_ms: int | None = None) -> Any:
         """Makes and records the call. Returns its result, or None if it failed."""
-        call = partial(self._result, op, args)
+        call = partial(self._invoke, op, args)
         if isinstance(self._client, RecordingClient):
             call = partial(self._client.record, self._handle.NAME, self._handle.name, op, list(args), call)
         return await attempt(self.runtime, limit_ms, call)
 
-    async def shuffle(self, *calls: tuple[Any, ...]) -> None:
+    async def call_in_random_order(self, *calls: tuple[Any, ...]) -> None:
         """Makes the calls in a random order, some with a timeout."""
         for call in self.runtime.random.sample(calls, len(calls)):
             await self.call(*call, limit_ms=self.runtime.random.choice(LIMITS_MS))
 
-    async def _result(self, op: str, args: tuple[Any, ...]) -> Any:
+    async def _invoke(self, op: str, args: tuple[Any, ...]) -> Any:
         """Runs the operation and returns its result. Turns refusals into results, because the checker does
         not judge failed calls."""
         method = _METHODS.get(f"{self._handle.NAME} {op}") or getattr(type(self._handle), op)
         try:
-            made = method(self._handle, *args)
-            return [item async for item in made] if isinstance(made, AsyncIterable) else await made
+            pending = method(self._handle, *args)
+            return [item async for item in pending] if isinstance(pending, AsyncIterable) else await pending
         except CommandRefused:
             return "refused"
         except Compacted as error:
@@ -105,23 +105,27 @@ class _Object:
             return "compacted"
 
 
-async def _tree(tree: _Object, n: int) -> None:
-    await tree.shuffle(("create", "/a", n), ("create", f"/{n}", n), ("remove", "/a"), ("listed",))
+async def _exercise_tree(tree: _RecordedObject, n: int) -> None:
+    await tree.call_in_random_order(
+        ("create", "/a", n), ("create", f"/{n}", n), ("remove", "/a"), ("listed",)
+    )
 
 
-async def _log(log: _Object, n: int) -> None:
-    await log.shuffle(("append", n), ("append", -n), ("retain", n % 3 or None), ("size",), ("listed",))
+async def _exercise_log(log: _RecordedObject, n: int) -> None:
+    await log.call_in_random_order(
+        ("append", n), ("append", -n), ("retain", n % 3 or None), ("size",), ("listed",)
+    )
 
 
-def _of_lease(lease: int) -> list[tuple[Any, ...]]:
+def _lease_calls(lease: int) -> list[tuple[Any, ...]]:
     return [("renew", lease), ("lease", lease), ("lease_keys", lease), ("revoke", lease), ("leases",)]
 
 
-async def _kv(kv: _Object, n: int) -> None:
+async def _exercise_kv(kv: _RecordedObject, n: int) -> None:
     revision, lease = await kv.call("put", "a", n), await kv.call("grant", TTL_SECONDS + n)
     if revision is not None and lease is not None:
-        await kv.shuffle(
-            *_of_lease(lease),
+        await kv.call_in_random_order(
+            *_lease_calls(lease),
             ("put_leased", "a", -n, lease),
             ("put_leased", "b", n, lease),
             ("compact", revision),
@@ -133,7 +137,7 @@ async def _kv(kv: _Object, n: int) -> None:
         )
 
 
-async def _etcd(etcd: _Object, n: int) -> None:
+async def _exercise_etcd(etcd: _RecordedObject, n: int) -> None:
     value = b"%d" % n
     put = await etcd.call("transact", [], [EtcdPut(b"a", value)])
     await etcd.call("grant", TTL_SECONDS + n, n)
@@ -142,8 +146,8 @@ async def _etcd(etcd: _Object, n: int) -> None:
     # Comparing the values of a range makes a transaction a large one, which needs an event loop.
     end = b"c" if trio.lowlevel.in_trio_task() else b""
     check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, number=0, value=value, range_end=end)
-    await etcd.shuffle(
-        *_of_lease(n),
+    await etcd.call_in_random_order(
+        *_lease_calls(n),
         ("transact", [], [EtcdPut(b"b", value, n)]),
         ("transact", [check], [EtcdPut(b"a", b"", n), EtcdRange(b"a", b"c")], [EtcdRange(b"a")]),
         ("compact", put.revision),
@@ -154,10 +158,12 @@ async def _etcd(etcd: _Object, n: int) -> None:
     )
 
 
-async def _large_etcd(etcd: _Object) -> None:
+async def _exercise_large_etcd(etcd: _RecordedObject) -> None:
     """Removes more entries than one query counts, and compacts while the client is still counting them."""
-    for first in range(0, PASSED_MAX + 1, WIDTH_MAX):
-        last = await etcd.call("transact", [], [EtcdPut(b"%d" % (first + at)) for at in range(WIDTH_MAX)])
+    for first in range(0, SCANNED_MAX + 1, WIDTH_MAX):
+        last = await etcd.call(
+            "transact", [], [EtcdPut(b"%d" % (first + offset)) for offset in range(WIDTH_MAX)]
+        )
         if last is None:
             return
 
@@ -171,7 +177,12 @@ async def _large_etcd(etcd: _Object) -> None:
     await etcd.call("size", None)
 
 
-_SCRIPTS: Final = (("etcd", _etcd), ("kv", _kv), ("log", _log), ("tree", _tree))
+_SCRIPTS: Final = (
+    ("etcd", _exercise_etcd),
+    ("kv", _exercise_kv),
+    ("log", _exercise_log),
+    ("tree", _exercise_tree),
+)
 
 
 class PastWorkload(ScriptedWorkload):
@@ -186,7 +197,7 @@ class PastWorkload(ScriptedWorkload):
         number = self._turns // TURNS
         self._turns += 1
         if self._turns == LARGE_TURN and trio.lowlevel.in_trio_task():
-            await _large_etcd(_Object(client, runtime, "etcd", f"{self.name}/large"))
+            await _exercise_large_etcd(_RecordedObject(client, runtime, "etcd", f"{self.name}/large"))
         else:
             kind, script = _SCRIPTS[number % len(_SCRIPTS)]
-            await script(_Object(client, runtime, kind, f"{self.name}/{number}"), self._turns)
+            await script(_RecordedObject(client, runtime, kind, f"{self.name}/{number}"), self._turns)

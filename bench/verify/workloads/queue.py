@@ -36,7 +36,7 @@ class QueueWorkload(Workload):
     NAME = "queue"
     IS_RECORDED = True
     TAKE_LIMITS_MS: ClassVar[tuple[int, ...]] = (2, 5, 10, 20, 300, 2000, 10_000)
-    OFFERED: ClassVar[tuple[int, ...]] = (1, 1, 1, 4)
+    OFFER_SIZES: ClassVar[tuple[int, ...]] = (1, 1, 1, 4)
     """How many elements a call offers."""
 
     def __init__(self, name: str = "jobs") -> None:
@@ -47,7 +47,7 @@ class QueueWorkload(Workload):
         self._elements: dict[int, _Element] = {}
         self._void: set[int] = set()
         """Elements whose offers were refused."""
-        self._open = 0
+        self._uncertain_takes = 0
         """How many calls may have taken an element: those in progress and those of unknown outcome."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -57,40 +57,44 @@ class QueueWorkload(Workload):
             await self._take(client, runtime, wait=runtime.random.random() < 0.5)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        left: list[int] = []
+        drained: list[int] = []
         until_ms = runtime.now_ms() + PUT_BACK_MS
         while True:
-            while (element := await self._shift(client, wait=False)) is not None:
-                self._deliver(element)
-                left.append(element)
-            known = [one for one in self._elements.values() if one.offered_ms is not None]
-            self.missing = sum(not one.taken for one in known)
-            if not self.missing or (self.missing <= self._open and runtime.now_ms() > until_ms):
+            while (element := await self._pop_first(client, wait=False)) is not None:
+                self._record_delivery(element)
+                drained.append(element)
+            acknowledged = [one for one in self._elements.values() if one.offered_ms is not None]
+            self.missing = sum(not one.taken for one in acknowledged)
+            if not self.missing or (self.missing <= self._uncertain_takes and runtime.now_ms() > until_ms):
                 break
             # A cancelled call puts its element back in the background, unless its session has ended.
             await runtime.sleep_ms(DRAIN_PAUSE_MS)
-        self._check_order(left)
+        self._check_order(drained)
 
-    def _check_order(self, left: list[int]) -> None:
+    def _check_order(self, drained: list[int]) -> None:
         """Checks the order of the last elements, unless some may have been put back meanwhile."""
-        last = 0
-        for element in left:
-            one = self._elements[element]
-            if one.offered_ms is not None and one.offered_ms < last and not self._open:
+        latest_begun_ms = 0
+        for element in drained:
+            record = self._elements[element]
+            if (
+                record.offered_ms is not None
+                and record.offered_ms < latest_begun_ms
+                and not self._uncertain_takes
+            ):
                 raise HistoryViolation(f"{self.name}: {element} is delivered after one offered later")
-            last = max(last, one.begun_ms)
+            latest_begun_ms = max(latest_begun_ms, record.begun_ms)
 
-    def _deliver(self, element: int) -> None:
-        one = self._elements.get(element)
-        if one is None or element in self._void:
+    def _record_delivery(self, element: int) -> None:
+        record = self._elements.get(element)
+        if record is None or element in self._void:
             raise HistoryViolation(f"{self.name}: {element!r} is delivered, but was never offered")
-        if one.taken:
+        if record.taken:
             raise HistoryViolation(f"{self.name}: {element} is delivered twice")
-        one.taken = True
+        record.taken = True
         self.delivered += 1
 
     async def _offer(self, client: Openers, runtime: Runtime) -> None:
-        count = runtime.random.choice(self.OFFERED)
+        count = runtime.random.choice(self.OFFER_SIZES)
         first = len(self._elements) + 1
         elements = list(range(first, first + count))
         for element in elements:
@@ -110,37 +114,37 @@ class QueueWorkload(Workload):
 
     async def _take(self, client: Openers, runtime: Runtime, *, wait: bool) -> None:
         limit_ms = runtime.random.choice(self.TAKE_LIMITS_MS)
-        self._open += 1
+        self._uncertain_takes += 1
         try:
-            element = await runtime.within(limit_ms, lambda: self._shift(client, wait=wait))
+            element = await runtime.within(limit_ms, lambda: self._pop_first(client, wait=wait))
         except TimeLimit:
             return
         except QuorateError as error:
             raise_if_final(error, self.name)
-            self._open -= error.retry is Retry.SAFE
+            self._uncertain_takes -= error.retry is Retry.SAFE
             return
-        self._open -= 1
+        self._uncertain_takes -= 1
         if element is not None:
-            self._deliver(element)
+            self._record_delivery(element)
         elif wait:
             raise HistoryViolation(f"{self.name}: take() returned no element")
 
-    def _queue(self, client: Openers) -> Queue:
+    def _open_queue(self, client: Openers) -> Queue:
         return client.queue(self.name)
 
     async def _append(self, client: Openers, elements: list[int]) -> None:
         """Offers one element or several."""
-        queue = self._queue(client)
+        queue = self._open_queue(client)
         if len(elements) == 1:
             await queue.offer(elements[0])
         else:
             await queue.offer_many(elements)
 
-    async def _shift(self, client: Openers, *, wait: bool) -> int | None:
+    async def _pop_first(self, client: Openers, *, wait: bool) -> int | None:
         """Takes the first element; None if there is none and the call does not ``wait``."""
-        queue = self._queue(client)
-        found: int | None = await (queue.take() if wait else queue.poll())
-        return found
+        queue = self._open_queue(client)
+        element: int | None = await (queue.take() if wait else queue.poll())
+        return element
 
 
 class BoundedQueueWorkload(QueueWorkload):
@@ -156,22 +160,24 @@ class BoundedQueueWorkload(QueueWorkload):
         super().__init__(name)
         self._capacity = capacity
 
-    def _queue(self, client: Openers) -> Queue:
+    def _open_queue(self, client: Openers) -> Queue:
         return client.queue(self.name, capacity=self._capacity)
 
     async def _append(self, client: Openers, elements: list[int]) -> None:
-        gone = self.delivered
+        delivered_before = self.delivered
         try:
             await super()._append(client, elements)
         except QueueFull:
-            most = len(self._elements) - len(self._void) - gone
-            if most <= self._capacity:  # ``most`` includes the elements of this offer.
+            max_size = len(self._elements) - len(self._void) - delivered_before
+            if max_size <= self._capacity:  # ``max_size`` includes the elements of this offer.
                 raise HistoryViolation(
                     f"{self.name}: an offer of {len(elements)} is refused, but the queue holds at most"
-                    f" {most - len(elements)} of {self._capacity} elements"
+                    f" {max_size - len(elements)} of {self._capacity} elements"
                 ) from None
             raise
-        known = sum(one.offered_ms is not None for one in self._elements.values())
-        least = known + len(elements) - self.delivered - self._open
-        if least > self._capacity:
-            raise HistoryViolation(f"{self.name}: holds {least} elements, over its capacity {self._capacity}")
+        acknowledged = sum(one.offered_ms is not None for one in self._elements.values())
+        min_size = acknowledged + len(elements) - self.delivered - self._uncertain_takes
+        if min_size > self._capacity:
+            raise HistoryViolation(
+                f"{self.name}: holds {min_size} elements, over its capacity {self._capacity}"
+            )

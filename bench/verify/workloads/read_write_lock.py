@@ -20,14 +20,14 @@ class ReadWriteLockWorkload(LockWorkload):
 
     def __init__(self, name: str = "prices") -> None:
         super().__init__(name)
-        self._asked = 0
+        self._request_count = 0
         self._writers: Final[dict[int, Held]] = {}
         """By token, the grants for writing that were not downgraded."""
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
         lock = client.read_write_lock(self.name)
-        self._asked += 1
-        if self._asked % 3:
+        self._request_count += 1
+        if self._request_count % 3:
             return await (lock.read().acquire() if wait else lock.read().try_acquire())
         grant = await (lock.write().acquire() if wait else lock.write().try_acquire())
         if grant is not None:
@@ -35,13 +35,13 @@ class ReadWriteLockWorkload(LockWorkload):
         return grant
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        self._asked = 2  # Makes the next request ask for the write lock.
+        self._request_count = 2  # Makes the next request ask for the write lock.
         await super().finish(client, runtime)
         holders = [holder async for holder in client.read_write_lock(self.name).holders()]
         if holders:
             raise HistoryViolation(f"{self.name}: {holders} hold the lock after all have released it")
 
-    def _check(self, grant: Held, others: list[Held]) -> None:
+    def _check_grant(self, grant: Held, others: list[Held]) -> None:
         for other in others:
             if grant.token in self._writers or other.token in self._writers:
                 raise HistoryViolation(

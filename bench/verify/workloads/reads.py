@@ -17,10 +17,10 @@ T = TypeVar("T")
 
 LIMITS_MS: Final = (None, None, 300, 3000)
 AGES_MS: Final = (50, 500, 3000)
-HANDED_MAX: Final = 50
+SHARED_POSITIONS_MAX: Final = 50
 
 
-class Handed(NamedTuple):
+class SharedPosition(NamedTuple):
     """A position that a client shared for causal reads, and the revisions that it had seen by then, by
     key."""
 
@@ -46,9 +46,9 @@ class ReadWorkload(Workload):
         """How many read results were checked."""
         self._keys = [f"k{number}" for number in range(keys)]
         self._seen: dict[Openers, dict[str, int]] = {}
-        self._put: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
+        self._acknowledged_puts: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
         """By key: the end time and revision of each acknowledged put, ordered by end time."""
-        self._handed: list[Handed] = []
+        self._shared_positions: list[SharedPosition] = []
         self._values = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -58,19 +58,24 @@ class ReadWorkload(Workload):
         if kind < 4:
             await self._write(client, entries, runtime, key)
         elif kind < 6:
-            await self._hand(client, entries, runtime)
+            await self._share_position(client, entries, runtime)
         elif kind < 8:
             await self._read(
-                client, entries, runtime, key, level=LINEARIZABLE, floor=self._acknowledged(key, runtime, 0)
+                client,
+                entries,
+                runtime,
+                key,
+                level=LINEARIZABLE,
+                floor=self._acknowledged_revision(key, runtime, 0),
             )
         elif kind < 11:
             age_ms = runtime.random.choice(AGES_MS)
-            floor = self._acknowledged(key, runtime, age_ms)
+            floor = self._acknowledged_revision(key, runtime, age_ms)
             await self._read(client, entries, runtime, key, level=Stale(age_ms / 1000), floor=floor)
-        elif kind < 15 and self._handed:
-            handed = runtime.random.choice(self._handed)
-            floor = handed.seen.get(key, 0)
-            await self._read(client, entries, runtime, key, level=Causal(handed.position), floor=floor)
+        elif kind < 15 and self._shared_positions:
+            shared = runtime.random.choice(self._shared_positions)
+            floor = shared.seen.get(key, 0)
+            await self._read(client, entries, runtime, key, level=Causal(shared.position), floor=floor)
         else:
             await self._read(client, entries, runtime, key, level=SEQUENTIAL, floor=0)
 
@@ -78,46 +83,52 @@ class ReadWorkload(Workload):
         entries = client.map(self.name)
         for key in self._keys:
             for level in (LINEARIZABLE, SEQUENTIAL, Stale(1.0)):
-                floor = self._acknowledged(key, runtime, 1000 if isinstance(level, Stale) else 0)
+                floor = self._acknowledged_revision(key, runtime, 1000 if isinstance(level, Stale) else 0)
                 floor = 0 if level is SEQUENTIAL else floor
                 await self._read(client, entries, runtime, key, level, floor=floor)
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         self._seen.pop(client, None)
 
-    def _acknowledged(self, key: str, runtime: Runtime, age_ms: int) -> int:
+    def _acknowledged_revision(self, key: str, runtime: Runtime, age_ms: int) -> int:
         """The highest revision of a put of ``key`` that ended more than ``age_ms`` ago."""
         until_ms = runtime.now_ms() - age_ms
-        return max((revision for ended_ms, revision in self._put[key] if ended_ms < until_ms), default=0)
+        return max(
+            (revision for ended_ms, revision in self._acknowledged_puts[key] if ended_ms < until_ms),
+            default=0,
+        )
 
     async def _write(self, client: Openers, entries: Map, runtime: Runtime, key: str) -> None:
         self._values += 1
         value = self._values
-        revision = await _within(runtime, lambda: entries.put(key, value))
+        revision = await _attempt_with_timeout(runtime, lambda: entries.put(key, value))
         if revision is not None:
-            self._put[key] = [*self._put[key][-20:], (runtime.now_ms(), revision)]
-            self._learn(client, key, revision)
+            self._acknowledged_puts[key] = [*self._acknowledged_puts[key][-20:], (runtime.now_ms(), revision)]
+            self._record_revision(client, key, revision)
 
-    async def _hand(self, client: Openers, entries: Map, runtime: Runtime) -> None:
+    async def _share_position(self, client: Openers, entries: Map, runtime: Runtime) -> None:
         """Publishes the client's position, so that other callers can use it for causal reads."""
         seen = dict(self._seen.get(client, {}))
-        position = await _within(runtime, entries.position)
+        position = await _attempt_with_timeout(runtime, entries.position)
         if position is not None:
-            self._handed = [*self._handed[-HANDED_MAX:], Handed(position, seen)]
+            self._shared_positions = [
+                *self._shared_positions[-SHARED_POSITIONS_MAX:],
+                SharedPosition(position, seen),
+            ]
 
     async def _read(
         self, client: Openers, entries: Map, runtime: Runtime, key: str, level: ReadLevel, floor: int
     ) -> None:
         seen = self._seen.setdefault(client, {}).get(key, 0)
-        found: list[Entry | None] = []
+        results: list[Entry | None] = []
 
         async def ask() -> bool:
-            found.append(await entries.entry(key, read=level))
+            results.append(await entries.entry(key, read=level))
             return True
 
-        if not await _within(runtime, ask):
+        if not await _attempt_with_timeout(runtime, ask):
             return
-        revision = 0 if found[0] is None else found[0].revision
+        revision = 0 if results[0] is None else results[0].revision
         self.reads += 1
         if revision < seen:
             raise HistoryViolation(
@@ -127,14 +138,14 @@ class ReadWorkload(Workload):
             raise HistoryViolation(
                 f"{self.name}: {key} at {level} has revision {revision}, but must have at least {floor}"
             )
-        self._learn(client, key, revision)
+        self._record_revision(client, key, revision)
 
-    def _learn(self, client: Openers, key: str, revision: int) -> None:
+    def _record_revision(self, client: Openers, key: str, revision: int) -> None:
         seen = self._seen.setdefault(client, {})
         seen[key] = max(seen.get(key, 0), revision)
 
 
-async def _within(runtime: Runtime, call: Callable[[], Awaitable[T]]) -> T | None:
+async def _attempt_with_timeout(runtime: Runtime, call: Callable[[], Awaitable[T]]) -> T | None:
     """Makes the call with a random timeout. Returns its result, or None if it failed in a way that faults can
     explain."""
     return await attempt(runtime, runtime.random.choice(LIMITS_MS), call)

@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from inspect import iscoroutinefunction
 from typing import Any, Final, cast
 
-from quorate.bench.verify.checker.kinds import BY_TYPE, OPERATIONS
-from quorate.bench.verify.checker.models.kv import spelled
-from quorate.bench.verify.checker.models.together import Outcome, revisions
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE, OPERATIONS
+from quorate.bench.verify.checker.models.kv import encode_transaction
+from quorate.bench.verify.checker.models.together import Outcome, revision_results
 from quorate.bench.verify.checker.record import Recorder
 from quorate.bench.verify.checker.watches import WATCHED
 from quorate.primitives.errors import QuorateError, Retry
@@ -30,17 +30,17 @@ _LEVELS: Final = {
 }
 """The name of each consistency level in a history. A causal read is at least sequential, so it is recorded as
 that."""
-_SINGLE: Final = {"add_all": "add", "discard_all": "remove"}
+_SINGLE_ELEMENT_OPS: Final = {"add_all": "add", "discard_all": "remove"}
 """Maps set methods that take a list to the single-element operation that a call with one element is recorded
 as."""
 _OTHER_NAMES: Final = {"stand": "campaign"}
 """Methods whose operation has a different name in a history."""
 
-Granted = Callable[[Held, str, str], None]
+GrantCallback = Callable[[Held, str, str], None]
 """A callback that receives a new grant, its kind and the name of its object."""
 
 
-def spoken(line: str) -> tuple[str, str] | None:
+def describe_history_line(line: str) -> tuple[str, str] | None:
     """Returns the process of a history line, and a description of its call or result. Returns None for a line
     that is neither."""
     event = json.loads(line)
@@ -48,14 +48,14 @@ def spoken(line: str) -> tuple[str, str] | None:
     if kind == "invoke":
         level = f" ({event['read']})" if event.get("read") else ""
         arguments = ", ".join(json.dumps(argument) for argument in event["args"])
-        said = f"asks {event['kind']} {event['name']}: {event['op']}({arguments}){level}"
+        description = f"asks {event['kind']} {event['name']}: {event['op']}({arguments}){level}"
     elif kind == "ok":
-        said = f"is answered {json.dumps(event.get('result'))}"
+        description = f"is answered {json.dumps(event.get('result'))}"
     elif kind in ("fail", "info"):
-        said = f"{'fails' if kind == 'fail' else 'cannot know'}: {event.get('error')}"
+        description = f"{'fails' if kind == 'fail' else 'cannot know'}: {event.get('error')}"
     else:
         return None
-    return event["process"], said
+    return event["process"], description
 
 
 class RecordingClient(Openers):
@@ -75,23 +75,23 @@ class RecordingClient(Openers):
         recorder: Recorder,
         client: str,
         names: Iterable[str],
-        granted: Granted = lambda grant, kind, name: None,
+        granted: GrantCallback = lambda grant, kind, name: None,
     ) -> None:
         super().__init__(namespace, port)
         self._recorder: Final = recorder
         self._client: Final = client
         self._names: Final = frozenset(names)
         self.granted: Final = granted
-        self._free: list[str] = []
+        self._idle_processes: list[str] = []
         """Names of processes that have no call open."""
-        self._made = 0
+        self._process_count = 0
         self._watches = 0
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         handle = super().open(type_name, name, namespace=namespace, **options)
-        return self.recorded(handle, options.get("permits"))
+        return self.wrap_handle(handle, options.get("permits"))
 
-    def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
+    def wrap_handle(self, handle: Handle, permits: int | None = None) -> Handle:
         """Returns a recording wrapper for the handle, or the handle itself if its name is not recorded.
         ``permits`` is the initial size of a semaphore. Co-located primitives are not wrapped: they count as
         one object, whose workload calls :meth:`record`."""
@@ -110,7 +110,7 @@ class RecordingClient(Openers):
         **more: Any,
     ) -> Any:
         """Makes a call and records it."""
-        process = self._free.pop() if self._free else self._new()
+        process = self._idle_processes.pop() if self._idle_processes else self._new_process_name()
         if OPERATIONS[kind][op].is_query:
             more |= {"session": self._client, "read": _LEVELS[read.level] if read is not None else None}
             if isinstance(read, Stale):
@@ -122,13 +122,13 @@ class RecordingClient(Openers):
             raise  # The caller's process has died: the call stays open.
         except BaseException as error:
             if _is_void(error):
-                self._recorder.fail(process, _described(error))
-                self._free.append(process)
+                self._recorder.fail(process, _format_error(error))
+                self._idle_processes.append(process)
             else:
-                self._recorder.info(process, _described(error))
-                self._free.append(self._recorder.fresh(process))
+                self._recorder.info(process, _format_error(error))
+                self._idle_processes.append(self._recorder.new_process_name(process))
             raise
-        self._free.append(process)
+        self._idle_processes.append(process)
         if isinstance(result, Task):
             self._recorder.ok(process, {"id": result.id, "token": result.token})
             return _RecordedTask(self, result, name)
@@ -140,20 +140,22 @@ class RecordingClient(Openers):
             self._recorder.ok(process, result, position=result.revision)
             return result
         if isinstance(result, Outcome):
-            self._recorder.ok(process, result, position=min(revisions(args[0], result.results), default=None))
+            self._recorder.ok(
+                process, result, position=min(revision_results(args[0], result.results), default=None)
+            )
             return result
         is_counted = op in ("add", "remove") and kind in ("set", "sorted_set")
         self._recorder.ok(process, bool(result) if is_counted else result)
         return result
 
-    def watched(self, kind: str, name: str, watch: Watch) -> _RecordedWatch:
+    def wrap_watch(self, kind: str, name: str, watch: Watch) -> _RecordedWatch:
         """Returns a wrapper for the watch that records its events."""
         self._watches += 1
         return _RecordedWatch(self, kind, name, watch, f"{self._client}.w{self._watches}")
 
-    def _new(self) -> str:
-        self._made += 1
-        return f"{self._client}.{self._made - 1}"
+    def _new_process_name(self) -> str:
+        self._process_count += 1
+        return f"{self._client}.{self._process_count - 1}"
 
 
 def _is_void(error: BaseException) -> bool:
@@ -163,37 +165,43 @@ def _is_void(error: BaseException) -> bool:
     return isinstance(error, ValueError | TypeError | LookupError)
 
 
-def _described(error: BaseException) -> str:
+def _format_error(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
 
 
 class _RecordedHandle:
     """A handle that records its calls. Operations on all partitions are not atomic, and are not recorded."""
 
-    def __init__(self, client: RecordingClient, handle: Any, more: dict[str, Any]) -> None:
+    def __init__(self, client: RecordingClient, handle: Any, extra_fields: dict[str, Any]) -> None:
         self._client = client
         self._handle = handle
-        self._more = more
+        self._extra_fields = extra_fields
         """Extra fields to record with each call."""
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._handle, name)
-        kind = BY_TYPE[self._handle.NAME]
+        kind = KIND_BY_TYPE[self._handle.NAME]
         if kind.name == "read_write_lock" and name in ("read", "write"):
             return lambda: _RecordedSide(self._client, self._handle.name, name, method())
         if name == "watch" and kind.name in WATCHED:
             return self._watch
-        op = _SINGLE.get(name) or _OTHER_NAMES.get(name, name)
+        op = _SINGLE_ELEMENT_OPS.get(name) or _OTHER_NAMES.get(name, name)
         if op not in kind.operations or op in kind.whole | kind.plain or not iscoroutinefunction(method):
             return method
 
-        def call(*args: Any, read: ReadLevel | None = None, **named: Any) -> Any:
-            made = method if read is None else lambda *args, **named: method(*args, read=read, **named)
-            shown = list(args[0]) if name in _SINGLE else [*args, *named.values()]
+        def call(*args: Any, read: ReadLevel | None = None, **kwargs: Any) -> Any:
+            invoke = method if read is None else lambda *args, **named: method(*args, read=read, **named)
+            recorded_args = list(args[0]) if name in _SINGLE_ELEMENT_OPS else [*args, *kwargs.values()]
             if name == "transact":
-                shown = spelled(*args, **named)
+                recorded_args = encode_transaction(*args, **kwargs)
             return self._client.record(
-                kind.name, self._handle.name, op, shown, lambda: made(*args, **named), read=read, **self._more
+                kind.name,
+                self._handle.name,
+                op,
+                recorded_args,
+                lambda: invoke(*args, **kwargs),
+                read=read,
+                **self._extra_fields,
             )
 
         return call
@@ -202,7 +210,7 @@ class _RecordedHandle:
         watch = self._handle.watch(*args, **options)
         if args or {"key", "prefix", "initial"} & options.keys():
             return watch  # The history format cannot express these arguments, so the watch is not recorded.
-        return self._client.watched(BY_TYPE[self._handle.NAME].name, self._handle.name, watch)
+        return self._client.wrap_watch(KIND_BY_TYPE[self._handle.NAME].name, self._handle.name, watch)
 
     def __aiter__(self) -> Any:
         return self._handle.__aiter__()
@@ -313,11 +321,13 @@ class _RecordedTask:
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._task, name)
-        if name not in OPERATIONS["work_queue"] or name in BY_TYPE["work_queue"].plain:
+        if name not in OPERATIONS["work_queue"] or name in KIND_BY_TYPE["work_queue"].plain:
             return method
 
-        def call(*args: Any, **named: Any) -> Any:
-            shown = [self._task.id, self._task.token]
-            return self._client.record("work_queue", self._name, name, shown, lambda: method(*args, **named))
+        def call(*args: Any, **kwargs: Any) -> Any:
+            recorded_args = [self._task.id, self._task.token]
+            return self._client.record(
+                "work_queue", self._name, name, recorded_args, lambda: method(*args, **kwargs)
+            )
 
         return call

@@ -23,7 +23,7 @@ class SemaphoreWorkload(LockWorkload):
 
     def __init__(self, name: str = "pool") -> None:
         super().__init__(name)
-        self._asked = 0
+        self._request_count = 0
         self._tokens: Final[set[int]] = set()
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -31,7 +31,7 @@ class SemaphoreWorkload(LockWorkload):
         if kind < 7:
             await super().call(client, runtime)
             return
-        semaphore = self._semaphore(client)
+        semaphore = self._open_semaphore(client)
         if kind < 9:
             free = await attempt(runtime, 2000, semaphore.available)
             if free is not None and not 0 <= free <= max(SIZES):
@@ -41,7 +41,7 @@ class SemaphoreWorkload(LockWorkload):
             await attempt(runtime, None, lambda: semaphore.resize(permits))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        semaphore = self._semaphore(client)
+        semaphore = self._open_semaphore(client)
         await semaphore.resize(SIZES[0])
         permit = await semaphore.acquire(SIZES[0])
         if await semaphore.available():
@@ -50,16 +50,16 @@ class SemaphoreWorkload(LockWorkload):
         if await semaphore.available() != SIZES[0]:
             raise HistoryViolation(f"{self.name}: permits are held after all were released")
 
-    def _semaphore(self, client: Openers) -> Semaphore:
+    def _open_semaphore(self, client: Openers) -> Semaphore:
         return client.semaphore(self.name, permits=SIZES[0])
 
-    async def _ask(self, client: Openers, wait: bool) -> Held | None:
-        self._asked += 1
-        permits = 1 + self._asked % 3
-        semaphore = self._semaphore(client)
+    async def _acquire(self, client: Openers, wait: bool) -> Held | None:
+        self._request_count += 1
+        permits = 1 + self._request_count % 3
+        semaphore = self._open_semaphore(client)
         return await (semaphore.acquire(permits) if wait else semaphore.try_acquire(permits))
 
-    def _check(self, grant: Held, others: list[Held]) -> None:
+    def _check_grant(self, grant: Held, others: list[Held]) -> None:
         if grant.token in self._tokens:
             raise HistoryViolation(f"{self.name}: the token {grant.token} is granted twice")
         self._tokens.add(grant.token)

@@ -13,7 +13,7 @@ from quorate.router.client.openers import Openers
 
 
 @dataclass(slots=True)
-class _Known:
+class _ElementCounts:
     """Counts the outcomes of the calls on one element."""
 
     added: int = 0
@@ -32,51 +32,51 @@ class SetWorkload(Workload):
 
     def __init__(self, name: str = "tags", *, elements: int = 5) -> None:
         super().__init__(name)
-        self._known = {f"e{number}": _Known() for number in range(elements)}
+        self._counts = {f"e{number}": _ElementCounts() for number in range(elements)}
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        element = runtime.random.choice(list(self._known))
-        known = self._known[element]
-        of = self._open(client)
+        element = runtime.random.choice(list(self._counts))
+        counts = self._counts[element]
+        handle = self._open(client)
         adds = runtime.random.random() < 0.5
         limit_ms = runtime.random.choice(LIMITS_MS)
-        many = runtime.random.randrange(4) == 0
+        uses_bulk_call = runtime.random.randrange(4) == 0
 
         async def change() -> bool:
-            if many:
-                return bool(await (of.add_all if adds else of.discard_all)([element]))
-            return await (of.add if adds else of.remove)(element)
+            if uses_bulk_call:
+                return bool(await (handle.add_all if adds else handle.discard_all)([element]))
+            return await (handle.add if adds else handle.remove)(element)
 
         # Count the call before making it, because a client that dies during the call cannot count it
         # afterwards.
-        known.perhaps_added += adds
-        known.perhaps_removed += not adds
-        done = False
+        counts.perhaps_added += adds
+        counts.perhaps_removed += not adds
+        has_changed = False
         try:
-            done = await within(runtime, limit_ms, change)
+            has_changed = await within(runtime, limit_ms, change)
         except TimeLimit:
             return
         except QuorateError as error:
             raise_if_final(error, self.name)
             if error.retry is Retry.AMBIGUOUS:
                 return
-        known.perhaps_added -= adds
-        known.perhaps_removed -= not adds
-        known.added += done and adds
-        known.removed += done and not adds
+        counts.perhaps_added -= adds
+        counts.perhaps_removed -= not adds
+        counts.added += has_changed and adds
+        counts.removed += has_changed and not adds
 
     def _open(self, client: Openers) -> Set:
         return client.set(self.name, pinned=True)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        of = self._open(client)
-        there = [element async for element in of]
-        if len(there) != await of.size() or len(there) != len(set(there)):
-            raise HistoryViolation(f"{self.name}: lists {there}, but has {await of.size()} elements")
-        for element, known in self._known.items():
-            is_there = await of.contains(element)
-            if is_there is not (element in there):
-                raise HistoryViolation(f"{self.name}: contains({element}) is {is_there}, unlike the listing")
-            balance = known.added - known.removed
-            if not balance - known.perhaps_removed <= is_there <= balance + known.perhaps_added:
-                raise HistoryViolation(f"{self.name}: contains({element}) is {is_there} after {known}")
+        handle = self._open(client)
+        elements = [element async for element in handle]
+        if len(elements) != await handle.size() or len(elements) != len(set(elements)):
+            raise HistoryViolation(f"{self.name}: lists {elements}, but has {await handle.size()} elements")
+        for element, counts in self._counts.items():
+            is_member = await handle.contains(element)
+            if is_member is not (element in elements):
+                raise HistoryViolation(f"{self.name}: contains({element}) is {is_member}, unlike the listing")
+            balance = counts.added - counts.removed
+            if not balance - counts.perhaps_removed <= is_member <= balance + counts.perhaps_added:
+                raise HistoryViolation(f"{self.name}: contains({element}) is {is_member} after {counts}")

@@ -14,10 +14,10 @@ from quorate.router.client.openers import Openers
 ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": True}
 """Maps each method that returns the first or last entry to whether it returns the last."""
 NEIGHBOURS: Final = {
-    "floor": lambda found, key: found <= key,
-    "ceiling": lambda found, key: found >= key,
-    "lower": lambda found, key: found < key,
-    "higher": lambda found, key: found > key,
+    "floor": lambda neighbour, key: neighbour <= key,
+    "ceiling": lambda neighbour, key: neighbour >= key,
+    "lower": lambda neighbour, key: neighbour < key,
+    "higher": lambda neighbour, key: neighbour > key,
 }
 """For each neighbour search: the condition that the returned key must meet, relative to the key searched
 for."""
@@ -52,33 +52,33 @@ class SortedMapWorkload(Workload):
         else:
             op = random.choice([*ENDS, *NEIGHBOURS])
             begun_ms = runtime.now_ms()
-            found = await attempt(runtime, limit_ms, lambda: self._find(entries, op, key))
-            if found is not None:
-                self._check(op, key, found, begun_ms)
+            item = await attempt(runtime, limit_ms, lambda: self._find(entries, op, key))
+            if item is not None:
+                self._check(op, key, item, begun_ms)
                 if op.startswith("pop"):
-                    self._popped[found[1]] = runtime.now_ms()
+                    self._popped[item[1]] = runtime.now_ms()
 
     async def _find(self, entries: SortedMap, op: str, key: str) -> Any:
         method = getattr(entries, op)
         return await (method() if op in ENDS else method(key))
 
-    def _check(self, op: str, key: str, found: tuple[Any, Any], begun_ms: int) -> None:
-        at, value = found
-        if self._written.get(value) != at:
-            raise HistoryViolation(f"{self.name}: {op} returned {found}, which was never written")
-        if op in NEIGHBOURS and not NEIGHBOURS[op](at, key):
-            raise HistoryViolation(f"{self.name}: {op}({key}) returned {at}")
+    def _check(self, op: str, key: str, item: tuple[Any, Any], begun_ms: int) -> None:
+        item_key, value = item
+        if self._written.get(value) != item_key:
+            raise HistoryViolation(f"{self.name}: {op} returned {item}, which was never written")
+        if op in NEIGHBOURS and not NEIGHBOURS[op](item_key, key):
+            raise HistoryViolation(f"{self.name}: {op}({key}) returned {item_key}")
         if self._popped.get(value, begun_ms) < begun_ms:
-            raise HistoryViolation(f"{self.name}: {op} returned {found}, which had been popped")
+            raise HistoryViolation(f"{self.name}: {op} returned {item}, which had been popped")
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         entries = client.sorted_map(self.name)
-        there = [item async for item in entries.items()]
+        items = [item async for item in entries.items()]
         backwards = [item async for item in entries.range(reverse=True)]
-        if there != sorted(there) or there != backwards[::-1] or len(there) != await entries.size():
-            raise HistoryViolation(f"{self.name}: lists {there}, and backwards {backwards}")
-        for found in there:
-            self._check("items", "", found, runtime.now_ms())
+        if items != sorted(items) or items != backwards[::-1] or len(items) != await entries.size():
+            raise HistoryViolation(f"{self.name}: lists {items}, and backwards {backwards}")
+        for stored_item in items:
+            self._check("items", "", stored_item, runtime.now_ms())
 
 
 class AppendedWorkload(QueueWorkload):
@@ -87,7 +87,7 @@ class AppendedWorkload(QueueWorkload):
 
     NAME = "appended"
     IS_RECORDED = False
-    OFFERED = (1,)
+    OFFER_SIZES = (1,)
 
     def __init__(self, name: str = "appended") -> None:
         super().__init__(name)
@@ -103,6 +103,6 @@ class AppendedWorkload(QueueWorkload):
         for element in elements:
             await jobs.append("job-", element)
 
-    async def _shift(self, client: Openers, *, wait: bool) -> int | None:
-        found: Any = await client.sorted_map(self.name).pop_first()
-        return None if found is None else int(found[1])
+    async def _pop_first(self, client: Openers, *, wait: bool) -> int | None:
+        item: Any = await client.sorted_map(self.name).pop_first()
+        return None if item is None else int(item[1])

@@ -28,34 +28,34 @@ class SortedSetWorkload(SetWorkload):
         if runtime.random.randrange(3):
             await super().call(client, runtime)
             return
-        of, random = self._open(client), runtime.random
-        element, op = random.choice(list(self._known)), random.choice([*ENDS, *NEIGHBOURS])
+        handle, random = self._open(client), runtime.random
+        element, op = random.choice(list(self._counts)), random.choice([*ENDS, *NEIGHBOURS])
         pops = op.startswith("pop")
-        returned = False
+        has_returned = False
 
         async def find() -> Any:
-            nonlocal returned
-            method = getattr(of, op)
-            found = await (method() if op in ENDS else method(element))
-            returned = True
-            return found
+            nonlocal has_returned
+            method = getattr(handle, op)
+            result = await (method() if op in ENDS else method(element))
+            has_returned = True
+            return result
 
         # Until its outcome is known, a pop may have removed any element.
-        for known in self._known.values():
-            known.perhaps_removed += pops
-        found = await attempt(runtime, random.choice(LIMITS_MS), find)
-        is_there = found is None or found in self._known
-        if not is_there or (found is not None and op in NEIGHBOURS and not NEIGHBOURS[op](found, element)):
-            raise HistoryViolation(f"{self.name}: {op}({element}) returned {found}")
-        if pops and returned:
-            for known in self._known.values():
-                known.perhaps_removed -= 1
-            if found is not None:
-                self._known[found].removed += 1
+        for counts in self._counts.values():
+            counts.perhaps_removed += pops
+        result = await attempt(runtime, random.choice(LIMITS_MS), find)
+        is_known = result is None or result in self._counts
+        if not is_known or (result is not None and op in NEIGHBOURS and not NEIGHBOURS[op](result, element)):
+            raise HistoryViolation(f"{self.name}: {op}({element}) returned {result}")
+        if pops and has_returned:
+            for counts in self._counts.values():
+                counts.perhaps_removed -= 1
+            if result is not None:
+                self._counts[result].removed += 1
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         await super().finish(client, runtime)
-        there = [element async for element in self._open(client)]
+        elements = [element async for element in self._open(client)]
         backwards = [element async for element in self._open(client).range(reverse=True)]
-        if there != sorted(there, key=str) or there != backwards[::-1]:
-            raise HistoryViolation(f"{self.name}: lists {there}, and backwards {backwards}")
+        if elements != sorted(elements, key=str) or elements != backwards[::-1]:
+            raise HistoryViolation(f"{self.name}: lists {elements}, and backwards {backwards}")

@@ -18,7 +18,7 @@ from functools import partial
 from random import Random
 from typing import Any, Final
 
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
@@ -33,42 +33,49 @@ TTL_SECONDS: Final = 7 * 86_400
 """A TTL long enough that nothing expires during a run."""
 
 
-def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
+def _build_scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
     """Returns pairs of a type name and its script, a list of calls as (method, argument, …). ``n`` is a
     number unique to this turn, and is used as a value."""
-    key, keys, few = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
-    whole: list[tuple[Any, ...]] = [("size",), ("clear",)]
-    of_map = [
-        *whole,
-        ("put", key, few),
+    key, keys, small_number = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
+    whole_object_calls: list[tuple[Any, ...]] = [("size",), ("clear",)]
+    map_calls = [
+        *whole_object_calls,
+        ("put", key, small_number),
         ("get", key),
         ("contains", key),
         ("check", key, 0),
         ("increment", key),
         ("get_many", keys),
-        ("compare_and_set", key, few, n),
+        ("compare_and_set", key, small_number, n),
         ("put_many", dict.fromkeys(keys, n)),
-        ("add_once", key, few),
+        ("add_once", key, small_number),
         ("add_once", key, 0),
-        ("set_ttl", key, TTL_SECONDS if few else None),
+        ("set_ttl", key, TTL_SECONDS if small_number else None),
         ("ttl", key),
     ]
     writes = [
-        one for one in of_map if one[0] in ("put", "put_many", "compare_and_set", "increment", "add_once")
+        call
+        for call in map_calls
+        if call[0] in ("put", "put_many", "compare_and_set", "increment", "add_once")
     ]
-    keeping = [*[("keeping", *one) for one in writes], ("put", key, few), ("get", key), ("ttl", key)]
-    of_set = [*whole, ("add", key), ("add", "c"), ("contains", key), ("retain_all", keys)]
+    keep_ttl_calls = [
+        *[("keeping", *one) for one in writes],
+        ("put", key, small_number),
+        ("get", key),
+        ("ttl", key),
+    ]
+    set_calls = [*whole_object_calls, ("add", key), ("add", "c"), ("contains", key), ("retain_all", keys)]
     return [
-        ("map", of_map),
-        ("sorted_map", of_map),
-        ("map", [*whole, ("put", key, n), ("put", "c", n), ("items",)]),
-        ("set", [*of_set, ("elements",)]),
-        ("sorted_set", of_set),
-        ("queue", [*whole, ("offer", n), ("offer", -n), ("peek",), ("elements",)]),
+        ("map", map_calls),
+        ("sorted_map", map_calls),
+        ("map", [*whole_object_calls, ("put", key, n), ("put", "c", n), ("items",)]),
+        ("set", [*set_calls, ("elements",)]),
+        ("sorted_set", set_calls),
+        ("queue", [*whole_object_calls, ("offer", n), ("offer", -n), ("peek",), ("elements",)]),
         (
             "list",
             [
-                *whole,
+                *whole_object_calls,
                 ("append", n),
                 ("insert", 0, -n),
                 ("set", 0, str(n)),
@@ -80,9 +87,9 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
         (
             "counter_map",
             [
-                *whole,
-                ("set", key, few),
-                ("add_many", dict.fromkeys(keys, few - 1)),
+                *whole_object_calls,
+                ("set", key, small_number),
+                ("add_many", dict.fromkeys(keys, small_number - 1)),
                 ("get_many", keys),
                 ("remove_zeros",),
                 ("total",),
@@ -90,28 +97,47 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
                 ("most_common",),
             ],
         ),
-        ("multimap", [*whole, ("put", key, n), ("put", "a", few), ("count", key), ("keys",), ("items",)]),
-        ("tree", [*whole, ("create", f"/{key}", n), ("create", "/c", n), ("children", "/"), ("nodes",)]),
+        (
+            "multimap",
+            [
+                *whole_object_calls,
+                ("put", key, n),
+                ("put", "a", small_number),
+                ("count", key),
+                ("keys",),
+                ("items",),
+            ],
+        ),
+        (
+            "tree",
+            [
+                *whole_object_calls,
+                ("create", f"/{key}", n),
+                ("create", "/c", n),
+                ("children", "/"),
+                ("nodes",),
+            ],
+        ),
         (
             "log",
             [
                 ("append", n),
                 ("append", -n),
-                ("trim", few),
+                ("trim", small_number),
                 ("size",),
-                ("save", key, few),
+                ("save", key, small_number),
                 ("saved", key),
                 ("forget", key),
                 ("consumers",),
             ],
         ),
-        ("kv", [*whole, ("put", key, n), ("get", key)]),
-        ("id_generator", [("take", few + 1), ("last",)]),
+        ("kv", [*whole_object_calls, ("put", key, n), ("get", key)]),
+        ("id_generator", [("take", small_number + 1), ("last",)]),
         ("value", [("set", n), ("set", -n), ("unset",), ("listed",)]),
-        ("sorted_map", [*whole, ("put", key, n), ("put", "c", n), ("listed",)]),
-        ("sorted_set", [*whole, ("add", key), ("add", "c"), ("listed",)]),
-        ("map", keeping),
-        ("sorted_map", keeping),
+        ("sorted_map", [*whole_object_calls, ("put", key, n), ("put", "c", n), ("listed",)]),
+        ("sorted_set", [*whole_object_calls, ("add", key), ("add", "c"), ("listed",)]),
+        ("map", keep_ttl_calls),
+        ("sorted_map", keep_ttl_calls),
     ]
 
 
@@ -126,18 +152,20 @@ class SweepWorkload(ScriptedWorkload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         number = self._turns // TURNS
         self._turns += 1
-        scripts = _scripts(runtime.random, self._turns)
+        scripts = _build_scripts(runtime.random, self._turns)
         type_name, script = scripts[number % len(scripts)]
-        is_partitioned = OPERATIONS[registry.handle(type_name).TYPE].partitioned
+        is_partitioned = OPERATIONS[registry.load_handle_class(type_name).TYPE].partitioned
         options: dict[str, Any] = {"pinned": True} if is_partitioned else {}
         # A recording client's own handles leave out most of these calls.
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         for op, *args in runtime.random.sample(script, len(script)):
             method = partial(_INDIRECT[op], handle) if op in _INDIRECT else getattr(handle, op)
-            call = partial(result_of, method, args)
-            shown = "get" if (type_name, op) == ("value", "listed") else op
+            call = partial(call_for_history, method, args)
+            recorded_op = "get" if (type_name, op) == ("value", "listed") else op
             if isinstance(client, RecordingClient):
-                call = partial(client.record, BY_TYPE[type_name].name, handle.name, shown, args, call)
+                call = partial(
+                    client.record, KIND_BY_TYPE[type_name].name, handle.name, recorded_op, args, call
+                )
             try:
                 await attempt(runtime, runtime.random.choice(LIMITS_MS), call)
             except (IndexError, ValueError):
@@ -145,34 +173,34 @@ class SweepWorkload(ScriptedWorkload):
                     raise
 
 
-async def listing(handle: Any) -> list[Any]:
+async def read_initial_events(handle: Any) -> list[Any]:
     """Opens a watch and returns the initial events, which list the existing items."""
-    found = []
+    initial_events = []
     async with handle.watch(initial=True, progress=True) as events:
         while (event := await anext(events)).kind != "progress":
             if event.kind == "listed":
-                found.append(event)
-    return found
+                initial_events.append(event)
+    return initial_events
 
 
-async def _listed(handle: Any) -> Any:
+async def _list_by_watch(handle: Any) -> Any:
     """A value, the items of a map, or the elements of a set, as a new watch lists them."""
-    found = await listing(handle)
+    events = await read_initial_events(handle)
     if handle.NAME == "value":
-        return found[0].value if found else None
-    return [[one.key, one.value] if handle.NAME == "sorted_map" else one.key for one in found]
+        return events[0].value if events else None
+    return [[one.key, one.value] if handle.NAME == "sorted_map" else one.key for one in events]
 
 
-async def result_of(method: Any, args: list[Any]) -> Any:
+async def call_for_history(method: Any, args: list[Any]) -> Any:
     """Calls a method, and returns its result in the form that histories store."""
-    made = method(*args)
-    if isinstance(made, AsyncIterable):
-        return [item async for item in made]
-    result = await made
+    pending = method(*args)
+    if isinstance(pending, AsyncIterable):
+        return [item async for item in pending]
+    result = await pending
     return "never" if result == math.inf else result
 
 
-async def _keeping(handle: Any, op: str, *args: Any) -> Any:
+async def _call_keeping_ttl(handle: Any, op: str, *args: Any) -> Any:
     return await getattr(handle, op)(*args, ttl=TTL_SECONDS, keep_lifetime=True)
 
 
@@ -180,5 +208,5 @@ async def _check(handle: Any, key: str, revision: int) -> Any:
     return await handle.check(key, revision=revision)
 
 
-_INDIRECT: Final[dict[str, Any]] = {"check": _check, "listed": _listed, "keeping": _keeping}
+_INDIRECT: Final[dict[str, Any]] = {"check": _check, "listed": _list_by_watch, "keeping": _call_keeping_ttl}
 """Implements the script calls that are not methods of a handle, or that need keyword arguments."""

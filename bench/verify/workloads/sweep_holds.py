@@ -10,7 +10,7 @@ from typing import Any, Final
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
-from quorate.bench.verify.workloads.sweep import TTL_SECONDS, result_of
+from quorate.bench.verify.workloads.sweep import TTL_SECONDS, call_for_history
 from quorate.bench.verify.workloads.workload import ScriptedWorkload
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.holding import RELEASED, Held
@@ -55,34 +55,39 @@ class _Turn:
     async def together(self, handle: Any, *scripts: Script) -> None:
         turn = partial(_Turn, self._client, self.runtime, self._kind, self._name)
         await self.runtime.together(
-            [partial(turn(f"{self.label}.{at}").run, script, handle) for at, script in enumerate(scripts)]
+            [
+                partial(turn(f"{self.label}.{index}").run, script, handle)
+                for index, script in enumerate(scripts)
+            ]
         )
 
     async def release(self, held: Held) -> None:
         op = "resign" if self._kind == "election" else "release"
-        await self.record(op, _named(held), held.release, held)
+        await self.record(op, _grant_args(held), held.release, held)
 
-    async def call(self, target: Any, op: str, *args: Any, **named: Any) -> Any:
+    async def call(self, target: Any, op: str, *args: Any, **kwargs: Any) -> Any:
         """Calls a method of a handle or a grant."""
-        under = [target] if isinstance(target, Held) else []
-        shown = [*(_named(target) if under else ()), *args, *named.values()]
-        method = partial(getattr(target, op), **named)
-        return await self.record(op, shown, partial(result_of, method, list(args)), *under)
+        grants = [target] if isinstance(target, Held) else []
+        recorded_args = [*(_grant_args(target) if grants else ()), *args, *kwargs.values()]
+        method = partial(getattr(target, op), **kwargs)
+        return await self.record(op, recorded_args, partial(call_for_history, method, list(args)), *grants)
 
-    async def record(self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *under: Held) -> Any:
-        """Makes and records a call that is valid only while the grants in ``under`` are held. A call that
+    async def record(
+        self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *grants: Held
+    ) -> Any:
+        """Makes and records a call that is valid only while the grants in ``grants`` are held. A call that
         fails counts as unknown, because other callers may have seen it wait."""
         results: list[Any] = []
 
-        async def make() -> None:
+        async def make_call() -> None:
             try:
                 results.append(await call())
             except (BrokenBarrier, Deposed):
                 results.append(None)
 
-        async def judged() -> Any:
-            await attempt(self.runtime, self.random.choice(LIMITS_MS), make)
-            if not results or any(map(_has_lost_lease, under)):
+        async def call_for_checker() -> Any:
+            await attempt(self.runtime, self.random.choice(LIMITS_MS), make_call)
+            if not results or any(map(_has_lost_lease, grants)):
                 raise _Unknown("the call failed, timed out or lost its lease")
             (result,) = results
             if isinstance(result, Task):
@@ -90,9 +95,9 @@ class _Turn:
             return result.token if isinstance(result, Held) else result
 
         if isinstance(self._client, RecordingClient):
-            await self._client.record(self._kind, self._name, op, args, judged)
+            await self._client.record(self._kind, self._name, op, args, call_for_checker)
         else:
-            await judged()
+            await call_for_checker()
         if isinstance(results[0], Held):
             self._held.append(results[0])
             if isinstance(self._client, RecordingClient):
@@ -100,7 +105,7 @@ class _Turn:
         return results[0]
 
 
-def _named(held: Held) -> list[int]:
+def _grant_args(held: Held) -> list[int]:
     return [held.id, held.token] if isinstance(held, Task) else [held.token]
 
 
@@ -109,7 +114,7 @@ def _has_lost_lease(held: Held) -> bool:
     return held._lease.state == LeaseState.LOST
 
 
-async def _lock(turn: _Turn, lock: Any) -> None:
+async def _exercise_lock(turn: _Turn, lock: Any) -> None:
     async def hold(turn: _Turn, lock: Any) -> None:
         for op in ("holder", "acquire", "waiting", "holder"):
             await turn.call(lock, op)
@@ -117,32 +122,32 @@ async def _lock(turn: _Turn, lock: Any) -> None:
     await turn.together(lock, hold, hold)
 
 
-async def _key_lock(turn: _Turn, entries: Any) -> None:
-    await _lock(turn, entries.lock("key"))
+async def _exercise_key_lock(turn: _Turn, entries: Any) -> None:
+    await _exercise_lock(turn, entries.lock("key"))
 
 
-async def _semaphore(turn: _Turn, semaphore: Any) -> None:
+async def _exercise_semaphore(turn: _Turn, semaphore: Any) -> None:
     await turn.call(semaphore, "resize", 3)
     await turn.call(semaphore, "try_acquire", turn.random.randint(1, 2))
     await turn.call(semaphore, "holders")
 
 
-async def _read_write_lock(turn: _Turn, lock: Any) -> None:
+async def _exercise_read_write_lock(turn: _Turn, lock: Any) -> None:
     side = turn.random.choice(("read", "write"))
     await turn.record(f"try_{side}", [], getattr(lock, side)().try_acquire)
     await turn.call(lock, "holders")
 
 
-async def _election(turn: _Turn, election: Any) -> None:
-    async def arrange(turn: _Turn, election: Any) -> None:
+async def _exercise_election(turn: _Turn, election: Any) -> None:
+    async def reorder_candidates(turn: _Turn, election: Any) -> None:
         await turn.runtime.sleep_ms(20)
         for op in turn.random.sample(("anoint", "promote", "demote", "evict"), 3):
-            found = await turn.call(election, "leadership")
-            if found.leader is not None:
-                await turn.call(election, op, turn.random.choice((found.leader, *found.candidates)))
+            leadership = await turn.call(election, "leadership")
+            if leadership.leader is not None:
+                await turn.call(election, op, turn.random.choice((leadership.leader, *leadership.candidates)))
         await turn.call(election, "leadership")
 
-    await turn.together(election, _campaign, _campaign, arrange)
+    await turn.together(election, _campaign, _campaign, reorder_candidates)
 
 
 async def _campaign(turn: _Turn, election: Any) -> None:
@@ -160,8 +165,8 @@ async def _campaign(turn: _Turn, election: Any) -> None:
         await turn.runtime.sleep_ms(60)
 
 
-async def _barrier(turn: _Turn, barrier: Any) -> None:
-    async def party(turn: _Turn, barrier: Any) -> None:
+async def _exercise_barrier(turn: _Turn, barrier: Any) -> None:
+    async def run_party(turn: _Turn, barrier: Any) -> None:
         await turn.runtime.sleep_ms(turn.random.randrange(30))
         await turn.call(barrier, "wait")
         await turn.runtime.sleep_ms(turn.random.randrange(30))
@@ -169,10 +174,10 @@ async def _barrier(turn: _Turn, barrier: Any) -> None:
         await turn.runtime.sleep_ms(turn.random.randrange(30))
         await turn.call(round, turn.random.choice(("leave", "release")))
 
-    await turn.together(barrier, party, party)
+    await turn.together(barrier, run_party, run_party)
 
 
-async def _group(turn: _Turn, group: Any, *, to_any: bool) -> None:
+async def _exercise_group(turn: _Turn, group: Any, *, to_any: bool) -> None:
     id = turn.random.choice("abc")
     await turn.call(group, "forget", turn.random.choice("abc"))
     member = await turn.call(group, "try_join", id, 0, grace=turn.random.choice((None, TTL_SECONDS)))
@@ -190,7 +195,7 @@ async def _group(turn: _Turn, group: Any, *, to_any: bool) -> None:
     await turn.call(group, "members")
 
 
-async def _work_queue(turn: _Turn, queue: Any) -> None:
+async def _exercise_work_queue(turn: _Turn, queue: Any) -> None:
     random, call = turn.random, partial(turn.call, queue)
     for delay in (0, random.choice((0, TTL_SECONDS - 1))):
         values = [f"{turn.label}a", f"{turn.label}b"]
@@ -200,7 +205,9 @@ async def _work_queue(turn: _Turn, queue: Any) -> None:
 
     async def complete() -> None:
         live = [task for task in tasks if not _has_lost_lease(task)]
-        await turn.record("complete_many", [[*map(_named, live)]], partial(queue.complete_many, live), *live)
+        await turn.record(
+            "complete_many", [[*map(_grant_args, live)]], partial(queue.complete_many, live), *live
+        )
 
     steps: list[Callable[[], Awaitable[Any]]] = [
         *(partial(call, op) for op in ("limits", "stats", "tasks", "dead_letters")),
@@ -216,7 +223,7 @@ async def _work_queue(turn: _Turn, queue: Any) -> None:
     await call("tasks")
 
 
-async def _append(turn: _Turn, entries: Any) -> None:
+async def _exercise_append(turn: _Turn, entries: Any) -> None:
     value = [turn.label] if entries.NAME == "sorted_map" else []
     for _ in range(2):
         key = await turn.call(entries, "append", "job-", *value)
@@ -224,18 +231,18 @@ async def _append(turn: _Turn, entries: Any) -> None:
 
 
 _SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
-    ("work_queue", {}, _work_queue),
-    ("election", {}, _election),
-    ("group", {}, partial(_group, to_any=False)),
-    ("barrier", {}, _barrier),
-    ("lock", {"delay": 0.1}, _lock),
-    ("map", {}, _key_lock),
-    ("group", {}, partial(_group, to_any=True)),
-    ("sorted_map", {}, _key_lock),
-    ("semaphore", {}, _semaphore),
-    ("read_write_lock", {}, _read_write_lock),
-    ("sorted_map", {"partitions": 2}, _append),
-    ("sorted_set", {"partitions": 2}, _append),
+    ("work_queue", {}, _exercise_work_queue),
+    ("election", {}, _exercise_election),
+    ("group", {}, partial(_exercise_group, to_any=False)),
+    ("barrier", {}, _exercise_barrier),
+    ("lock", {"delay": 0.1}, _exercise_lock),
+    ("map", {}, _exercise_key_lock),
+    ("group", {}, partial(_exercise_group, to_any=True)),
+    ("sorted_map", {}, _exercise_key_lock),
+    ("semaphore", {}, _exercise_semaphore),
+    ("read_write_lock", {}, _exercise_read_write_lock),
+    ("sorted_map", {"partitions": 2}, _exercise_append),
+    ("sorted_set", {"partitions": 2}, _exercise_append),
 ]
 """Types, each with the options of its handle and a script."""
 
@@ -251,5 +258,5 @@ class SweepHoldsWorkload(ScriptedWorkload):
         self._turns += 1
         type_name, options, script = _SCRIPTS[number % len(_SCRIPTS)]
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
-        kind = "lock" if script is _key_lock else type_name
+        kind = "lock" if script is _exercise_key_lock else type_name
         await _Turn(client, runtime, kind, handle.name, str(self._turns)).run(script, handle)

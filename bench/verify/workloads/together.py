@@ -7,13 +7,13 @@ from itertools import pairwise
 from typing import Final
 
 from quorate.bench.verify.workloads.counter import CounterWorkload
-from quorate.bench.verify.workloads.histories import HistoryViolation, Operation, complete, place
+from quorate.bench.verify.workloads.histories import HistoryViolation, Operation, complete, require_position
 from quorate.bench.verify.workloads.map import RegisterWorkload
 from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import LIMITS_MS
 from quorate.router.client.openers import Openers
 
-AT_ONCE: Final = (2, 3, 5, 12, 80)
+CONCURRENCY: Final = (2, 3, 5, 12, 80)
 """How many calls are made at once; 80 are more than one batch holds."""
 
 
@@ -29,7 +29,7 @@ class TogetherWorkload(RegisterWorkload):
         self._counter = CounterWorkload(name + "/count")
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        count = runtime.random.choice(AT_ONCE)
+        count = runtime.random.choice(CONCURRENCY)
         kind = runtime.random.randrange(5)
         if kind < 2:
             await runtime.together([partial(self._counter.call, client, runtime)] * count)
@@ -50,7 +50,7 @@ class TogetherWorkload(RegisterWorkload):
             value, operation = self._begin_write(runtime, key, "put")
             puts.append(operation)
             await complete(
-                operation, runtime, lambda: registers.put(key, value), lambda found: found, limit_ms
+                operation, runtime, lambda: registers.put(key, value), lambda revision: revision, limit_ms
             )
 
         random = runtime.random
@@ -58,6 +58,6 @@ class TogetherWorkload(RegisterWorkload):
             [partial(put, random.choice(self._keys), random.choice(LIMITS_MS)) for _ in range(count)]
         )
         returned = [operation for operation in puts if operation.ended_ms is not None]
-        for one, after in pairwise(returned):
-            if place(one) >= place(after):
-                raise HistoryViolation(f"{after} was called after {one}, but took effect before it")
+        for earlier, later in pairwise(returned):
+            if require_position(earlier) >= require_position(later):
+                raise HistoryViolation(f"{later} was called after {earlier}, but took effect before it")

@@ -7,7 +7,7 @@ from itertools import groupby, pairwise
 from random import Random
 from typing import Any, Final
 
-from quorate.bench.verify.checker.models.together import Outcome, is_query, revisions
+from quorate.bench.verify.checker.models.together import Outcome, is_query, revision_results
 from quorate.bench.verify.workloads.histories import HistoryViolation, attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
@@ -17,7 +17,7 @@ from quorate.primitives.wire.transaction_records import CALLS_MAX
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 
-Spelled = list[Any]
+RecordedStep = list[Any]
 """A transaction step as a history stores it: kind, name, operation and arguments."""
 
 STOCK: Final = ("counter", "stock")
@@ -59,7 +59,7 @@ class TransactionWorkload(Workload):
         """The last known values. Conditional steps expect them, so that their conditions often hold."""
         self._puts: Final[dict[int, list[str]]] = {}
         """By revision, the values that an acknowledged call put into the map, in the order of its steps."""
-        self._void: Final[set[str]] = set()
+        self._void_values: Final[set[str]] = set()
         """The values that failed transactions would have put."""
         self._watched: Final[list[list[tuple[int, str]]]] = []
         """For each watch, the revisions and values of its events."""
@@ -72,58 +72,61 @@ class TransactionWorkload(Workload):
             await self._wait(client, runtime, for_mail=draw == 0)
             return
         if draw < 12:
-            op, steps, limit_ms = "transact", self._transaction(random), random.choice(LIMITS_MS)
+            op, steps, limit_ms = "transact", self._random_transaction(random), random.choice(LIMITS_MS)
         elif draw < 15:
-            op, steps = "read", random.sample(_reads(), random.randint(2, 8))
+            op, steps = "read", random.sample(_read_steps(), random.randint(2, 8))
         elif draw < 17:
-            op, steps = "read", [random.choice(_reads())]
+            op, steps = "read", [random.choice(_read_steps())]
         else:
-            op, steps = "call", [self._change(random)]
-        await attempt(runtime, limit_ms, lambda: self._make(client, op, steps))
+            op, steps = "call", [self._random_change(random)]
+        await attempt(runtime, limit_ms, lambda: self._execute(client, op, steps))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        size = (await self._make(client, "read", [[*AUDIT, "size"], *_reads()])).results[0]
-        gets = [[*AUDIT, "get", at] for at in range(size)]
-        for at in range(0, size, CALLS_MAX):
-            await self._make(client, "read", gets[at : at + CALLS_MAX])
+        size = (await self._execute(client, "read", [[*AUDIT, "size"], *_read_steps()])).results[0]
+        gets = [[*AUDIT, "get", index] for index in range(size)]
+        for start in range(0, size, CALLS_MAX):
+            await self._execute(client, "read", gets[start : start + CALLS_MAX])
         for queue in (JOBS, MAIL):
-            while (await self._make(client, "call", [[*queue, "poll"]])).results[0] is not None:
+            while (await self._execute(client, "call", [[*queue, "poll"]])).results[0] is not None:
                 pass
         # Shows the checker that no further transaction took effect.
-        await self._make(client, "read", [[*AUDIT, "size"]])
+        await self._execute(client, "read", [[*AUDIT, "size"]])
         for events in self._watched:
-            self._judge(events)
+            self._check_events(events)
 
     # --- Steps ----------------------------------------------------------------------------------------
 
-    def _fresh(self) -> str:
+    def _new_value(self) -> str:
         self._values += 1
         return f"v{self._values}"
 
-    def _transaction(self, random: Random) -> list[Spelled]:
-        steps: list[Spelled] = []
+    def _random_transaction(self, random: Random) -> list[RecordedStep]:
+        steps: list[RecordedStep] = []
         for _ in range(random.randint(1, 4)):
             draw, key = random.randrange(12), random.choice(KEYS)
             if draw < 2:
-                steps.append(random.choice(_reads()))
+                steps.append(random.choice(_read_steps()))
             elif draw == 2:  # The compare-and-set succeeds only if it sees the put just before it.
-                first = self._fresh()
-                steps += [*ORDERS, "put", key, first], [*ORDERS, "compare_and_set", key, first, self._fresh()]
+                first = self._new_value()
+                steps += (
+                    [*ORDERS, "put", key, first],
+                    [*ORDERS, "compare_and_set", key, first, self._new_value()],
+                )
             elif draw == 3:  # Fails if the entry holds a string.
                 steps.append([*ORDERS, "increment", key])
             elif draw == 4:
-                steps.append([*MAIL, "offer", self._fresh()])
+                steps.append([*MAIL, "offer", self._new_value()])
             else:
-                steps.append(self._change(random))
-        steps.insert(random.randint(0, len(steps)), [*AUDIT, "append", self._fresh()])
+                steps.append(self._random_change(random))
+        steps.insert(random.randint(0, len(steps)), [*AUDIT, "append", self._new_value()])
         return steps
 
-    def _change(self, random: Random) -> Spelled:
-        key, new, seen = random.choice(KEYS), self._fresh(), self._seen
-        had = seen.get(STOCK, 0)
-        changes: list[Spelled] = [
+    def _random_change(self, random: Random) -> RecordedStep:
+        key, new, seen = random.choice(KEYS), self._new_value(), self._seen
+        stock = seen.get(STOCK, 0)
+        changes: list[RecordedStep] = [
             [*STOCK, "add", random.randint(1, 9)],
-            [*STOCK, "compare_and_set", had, had - 1],
+            [*STOCK, "compare_and_set", stock, stock - 1],
             [*STATE, "set", new],
             [*STATE, "compare_and_set", seen.get(STATE, "none"), new],
             [*ORDERS, "put", key, new],
@@ -140,7 +143,7 @@ class TransactionWorkload(Workload):
 
     # --- Calls ----------------------------------------------------------------------------------------
 
-    async def _make(self, client: Openers, op: str, steps: list[Spelled]) -> Outcome:
+    async def _execute(self, client: Openers, op: str, steps: list[RecordedStep]) -> Outcome:
         """Runs the steps as one call, and records it if the client is a recording client."""
 
         async def make() -> Outcome:
@@ -151,32 +154,32 @@ class TransactionWorkload(Workload):
             if isinstance(client, RecordingClient)
             else make()
         )
-        self._note(op, steps, outcome)
+        self._track_outcome(op, steps, outcome)
         return outcome
 
-    def _note(self, op: str, steps: list[Spelled], outcome: Outcome) -> None:
+    def _track_outcome(self, op: str, steps: list[RecordedStep], outcome: Outcome) -> None:
         puts = [one[-1] for one in steps if one[1] == ORDERS[1] and one[2] in _PUTS]
         if outcome.failed is not None:
-            self._void.update(puts)
+            self._void_values.update(puts)
             has_changed = not all(map(is_query, steps[: outcome.failed]))
             self.counts["failed after a change" if has_changed else "failed at once"] += 1
             return
         self.counts[op if len(steps) > 1 else "single"] += 1
-        for revision in revisions(steps, outcome.results)[:1]:
+        for revision in revision_results(steps, outcome.results)[:1]:
             self._puts[revision] = puts
-        for (kind, name, called, *args), result in zip(steps, outcome.results, strict=True):
-            place = (kind, name, args[0]) if kind == ORDERS[0] else (kind, name)
-            if called in ("get", "add") and result is not None:
-                self._seen[place] = result
-            elif called in ("set", *_PUTS) and result is not False:
-                self._seen[place] = args[-1]
+        for (kind, name, step_op, *args), result in zip(steps, outcome.results, strict=True):
+            seen_key = (kind, name, args[0]) if kind == ORDERS[0] else (kind, name)
+            if step_op in ("get", "add") and result is not None:
+                self._seen[seen_key] = result
+            elif step_op in ("set", *_PUTS) and result is not False:
+                self._seen[seen_key] = args[-1]
 
     async def _wait(self, client: Openers, runtime: Runtime, *, for_mail: bool) -> None:
         self._waiting += 1
         try:
             if not for_mail:
                 await attempt(runtime, WAIT_MS, lambda: self._watch(client, runtime.random))
-            elif await attempt(runtime, WAIT_MS, lambda: self._make(client, "call", [[*MAIL, "take"]])):
+            elif await attempt(runtime, WAIT_MS, lambda: self._execute(client, "call", [[*MAIL, "take"]])):
                 self.counts["taken"] += 1
         finally:
             self._waiting -= 1
@@ -197,23 +200,28 @@ class TransactionWorkload(Workload):
                         break
                 position = watch.position
 
-    def _judge(self, events: list[tuple[int, str]]) -> None:
+    def _check_events(self, events: list[tuple[int, str]]) -> None:
         """Checks that a watch got the puts of each call in order and with one revision, and no others."""
         for revision, value in events:
-            if value in self._void:
+            if value in self._void_values:
                 raise HistoryViolation(f"{self.name}: a watch got {value} at {revision}, which was never put")
         if len({value for _, value in events}) < len(events) or any(a[0] > b[0] for a, b in pairwise(events)):
             raise HistoryViolation(f"{self.name}: a watch got events twice or out of order: {events}")
-        got = {at: [value for _, value in same] for at, same in groupby(events, lambda event: event[0])}
+        values_by_revision = {
+            event_revision: [value for _, value in same]
+            for event_revision, same in groupby(events, lambda event: event[0])
+        }
         for revision, puts in self._puts.items() if events else ():
-            found = got.get(revision, [])
+            received = values_by_revision.get(revision, [])
             # The watch may have ended between two events of its last revision.
-            wanted = puts[: len(found)] if revision == events[-1][0] else puts
-            if events[0][0] <= revision <= events[-1][0] and found != wanted:
-                raise HistoryViolation(f"{self.name}: {puts} were put at {revision}, but a watch got {found}")
+            expected = puts[: len(received)] if revision == events[-1][0] else puts
+            if events[0][0] <= revision <= events[-1][0] and received != expected:
+                raise HistoryViolation(
+                    f"{self.name}: {puts} were put at {revision}, but a watch got {received}"
+                )
 
 
-def _reads() -> list[Spelled]:
+def _read_steps() -> list[RecordedStep]:
     return [
         [*STOCK, "get"],
         [*STATE, "get"],
@@ -225,15 +233,15 @@ def _reads() -> list[Spelled]:
     ]
 
 
-async def _send(shop: Together, steps: list[Spelled], *, alone: bool) -> Outcome:
+async def _send(colocated: Together, steps: list[RecordedStep], *, alone: bool) -> Outcome:
     """Runs the steps as a transaction. With ``alone``, makes the only step as a plain call instead."""
     names = dict.fromkeys((kind, name) for kind, name, *_ in steps)
-    handles = {name: shop.open("value" if kind == STATE[0] else kind, name) for kind, name in names}
+    handles = {name: colocated.open("value" if kind == STATE[0] else kind, name) for kind, name in names}
     calls = [step(getattr(handles[name], op), *args) for _, name, op, *args in steps]
     if alone:
         return Outcome([await calls[0].method(*calls[0].arguments)])
     try:
-        results = await shop.transact(*calls)
+        results = await colocated.transact(*calls)
     except NotApplied as error:
         return Outcome([], error.index)
     for result in results:

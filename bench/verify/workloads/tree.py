@@ -50,9 +50,9 @@ class TreeWorkload(Workload):
         nodes = {path: value async for path, value in tree.nodes()}
         for path, value in nodes.items():
             self._check(path, value)
-            above = path.rpartition("/")[0]
-            if above and above not in nodes:
-                raise HistoryViolation(f"{self.name}: {path} exists without {above}")
+            parent = path.rpartition("/")[0]
+            if parent and parent not in nodes:
+                raise HistoryViolation(f"{self.name}: {path} exists without {parent}")
         top = [f"/{name}" async for name in tree.children()]
         if top != [path for path in nodes if path.count("/") == 1] or len(nodes) != await tree.size():
             raise HistoryViolation(f"{self.name}: has the nodes {list(nodes)}, and {top} at its top")

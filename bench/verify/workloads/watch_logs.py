@@ -25,7 +25,7 @@ from quorate.primitives.types.map.handle import Map
 from quorate.primitives.wire.position import Position
 from quorate.router.client.openers import Openers
 
-AT_ONCE_MS: Final = 1
+BUFFERED_TIMEOUT_MS: Final = 1
 """A timeout just long enough to read an event that is already in the watch's buffer."""
 
 
@@ -50,7 +50,7 @@ class WatchLog:
         self.user: Openers | None = None
         """The client whose watch is currently appending to this log, if any."""
 
-    def begins(self, partition: int) -> int:
+    def start_revision(self, partition: int) -> int:
         """Returns the revision after which the log has the partition's events."""
         return 0 if self.start is None else self.start.revision(partition)
 
@@ -73,42 +73,42 @@ class WatchLogWorkload(Workload):
         index 0."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        free = [log for log in self._logs if log.user is None]
-        if free and (not self._written or runtime.random.randrange(3) == 0):
-            await self._watch(client, runtime, runtime.random.choice(free))
+        idle_logs = [log for log in self._logs if log.user is None]
+        if idle_logs and (not self._written or runtime.random.randrange(3) == 0):
+            await self._watch(client, runtime, runtime.random.choice(idle_logs))
         else:
             await self._change(client, runtime)
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         for log in self._logs:
             if log.user is client:
                 log.user = None
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        entries = self._map(client)
-        last: dict[str, str] = {}
+        entries = self._open_map(client)
+        final_values: dict[str, str] = {}
         for key in self._keys:
-            last[key], operation = self._begin(runtime, key)
-            operation.position = await entries.put(key, last[key])
+            final_values[key], operation = self._begin_write(runtime, key)
+            operation.position = await entries.put(key, final_values[key])
             operation.ended_ms = runtime.now_ms()
         for log in self._logs:
             if log.position is not None:
-                await self._read_up(client, runtime, log, last)
+                await self._read_to_end(client, runtime, log, final_values)
         logs = [log for log in self._logs if log.position is not None]
         if logs:
-            self._judge(logs)
-        found = {key: value async for key, value in entries.items()}
-        if found != last:
-            raise HistoryViolation(f"{self.name} holds {found}, not {last}")
+            self._check_logs(logs)
+        stored = {key: value async for key, value in entries.items()}
+        if stored != final_values:
+            raise HistoryViolation(f"{self.name} holds {stored}, not {final_values}")
 
     # --- Changes --------------------------------------------------------------------------------------------
 
-    def _map(self, client: Openers) -> Map:
+    def _open_map(self, client: Openers) -> Map:
         if self._pinned:
             return client.map(self.name, pinned=True)
         return client.map(self.name, partitions=self._partitions)
 
-    def _begin(self, runtime: Runtime, key: str) -> tuple[str, Operation]:
+    def _begin_write(self, runtime: Runtime, key: str) -> tuple[str, Operation]:
         """Picks a new value and records the start of its write. Returns the value and the operation."""
         number = len(self._written) + 1
         operation = self._history.begin(runtime, f"put {key} {number}", writes=True)
@@ -117,14 +117,16 @@ class WatchLogWorkload(Workload):
 
     async def _put(self, entries: Map, runtime: Runtime, key: str) -> int | None:
         """Puts a new value and returns its revision, or None if the call failed."""
-        value, operation = self._begin(runtime, key)
+        value, operation = self._begin_write(runtime, key)
         ttl = runtime.random.choice((None, None, 0.5))
         limit_ms = runtime.random.choice(LIMITS_MS)
         call = entries.put
-        return await complete(operation, runtime, lambda: call(key, value, ttl=ttl), lambda at: at, limit_ms)
+        return await complete(
+            operation, runtime, lambda: call(key, value, ttl=ttl), lambda revision: revision, limit_ms
+        )
 
     async def _change(self, client: Openers, runtime: Runtime) -> None:
-        entries = self._map(client)
+        entries = self._open_map(client)
         key = runtime.random.choice(self._keys)
         kind = runtime.random.randrange(12)
         if kind < 9:
@@ -141,21 +143,23 @@ class WatchLogWorkload(Workload):
     async def _watch(self, client: Openers, runtime: Runtime, log: WatchLog) -> None:
         """Watches the map for a while from the log's position, and appends the events to the log."""
         log.user = client
-        entries = self._map(client)
+        entries = self._open_map(client)
         try:
-            room = runtime.random.choice((4096, BUFFER_BYTES))
-            watch = entries.watch(position=log.position, previous=True, buffer_bytes=room)
+            buffer_bytes = runtime.random.choice((4096, BUFFER_BYTES))
+            watch = entries.watch(position=log.position, previous=True, buffer_bytes=buffer_bytes)
             async with watch as events:
                 if log.position is None:
                     log.start = log.position = events.position
                 until_ms = runtime.now_ms() + runtime.random.choice((50, 500, 2000))
                 while (left_ms := until_ms - runtime.now_ms()) > 0:
-                    await self._take(runtime, log, events, min(left_ms, runtime.random.choice((1, 20, 300))))
+                    await self._receive_event(
+                        runtime, log, events, min(left_ms, runtime.random.choice((1, 20, 300)))
+                    )
                     if runtime.random.randrange(4) == 0:
                         is_current = _is_current(events)
                         revision = await self._put(entries, runtime, runtime.random.choice(self._keys))
                         if is_current:
-                            await self._see(runtime, log, events, revision)
+                            await self._check_event_buffered(runtime, log, events, revision)
         except QuorateError as error:
             if not isinstance(error, WatchOverflow):
                 raise_if_final(error, self.name)
@@ -163,7 +167,9 @@ class WatchLogWorkload(Workload):
             if log.user is client:
                 log.user = None
 
-    async def _take(self, runtime: Runtime, log: WatchLog, events: Watch, limit_ms: int) -> Event | None:
+    async def _receive_event(
+        self, runtime: Runtime, log: WatchLog, events: Watch, limit_ms: int
+    ) -> Event | None:
         try:
             event = await runtime.within(limit_ms, events.__anext__)
         except TimeLimit:
@@ -172,21 +178,25 @@ class WatchLogWorkload(Workload):
         log.position = events.position
         return event
 
-    async def _see(self, runtime: Runtime, log: WatchLog, events: Watch, revision: int | None) -> None:
+    async def _check_event_buffered(
+        self, runtime: Runtime, log: WatchLog, events: Watch, revision: int | None
+    ) -> None:
         """Checks that the event of an acknowledged put is already in the watch's buffer."""
         while revision is not None:
-            event = await self._take(runtime, log, events, AT_ONCE_MS)
+            event = await self._receive_event(runtime, log, events, BUFFERED_TIMEOUT_MS)
             if event is None:
                 raise HistoryViolation(f"{self.name}: the answer of {revision} came before its event")
             if event.revision == revision and event.kind == "put":
                 return
 
-    async def _read_up(self, client: Openers, runtime: Runtime, log: WatchLog, last: dict[str, str]) -> None:
+    async def _read_to_end(
+        self, client: Openers, runtime: Runtime, log: WatchLog, final_values: dict[str, str]
+    ) -> None:
         """Appends events to the log until it has all the final values, with as many watches as needed."""
-        missing = set(last.values())
+        missing = set(final_values.values())
         while missing:
             try:
-                async with self._map(client).watch(position=log.position, previous=True) as events:
+                async with self._open_map(client).watch(position=log.position, previous=True) as events:
                     while missing:
                         event = await events.__anext__()
                         log.events.append(event)
@@ -197,50 +207,54 @@ class WatchLogWorkload(Workload):
 
     # --- Checks ---------------------------------------------------------------------------------------------
 
-    def _judge(self, logs: list[WatchLog]) -> None:
+    def _check_logs(self, logs: list[WatchLog]) -> None:
         for partition in range(self._partitions):
-            self._judge_partition(partition, logs)
-        whole = next((log for log in logs if log.start is None), None)
-        if whole is not None:
-            self._judge_whole(whole)
+            self._check_partition(partition, logs)
+        complete_log = next((log for log in logs if log.start is None), None)
+        if complete_log is not None:
+            self._check_complete_log(complete_log)
 
-    def _judge_partition(self, partition: int, logs: list[WatchLog]) -> None:
+    def _check_partition(self, partition: int, logs: list[WatchLog]) -> None:
         """Checks that all logs have the same events for the partition, each from its own start."""
-        longest = min(logs, key=lambda log: log.begins(partition))
-        everything = [event for event in longest.events if event.partition == partition]
-        for before, event in pairwise(everything):
+        longest = min(logs, key=lambda log: log.start_revision(partition))
+        all_events = [event for event in longest.events if event.partition == partition]
+        for before, event in pairwise(all_events):
             if event.revision <= before.revision:
                 raise HistoryViolation(f"{self.name}: {event} came after {before}")
         for log in logs:
             received = [event for event in log.events if event.partition == partition]
-            wanted = [event for event in everything if event.revision > log.begins(partition)]
-            if received != wanted:
-                odd = next((pair for pair in zip(received, wanted, strict=False) if pair[0] != pair[1]), None)
+            expected = [event for event in all_events if event.revision > log.start_revision(partition)]
+            if received != expected:
+                first_mismatch = next(
+                    (pair for pair in zip(received, expected, strict=False) if pair[0] != pair[1]), None
+                )
                 raise HistoryViolation(
                     f"{self.name}: of partition {partition} one log has {len(received)} events, another"
-                    f" {len(wanted)}; they first differ at {odd}"
+                    f" {len(expected)}; they first differ at {first_mismatch}"
                 )
 
-    def _judge_whole(self, log: WatchLog) -> None:
+    def _check_complete_log(self, log: WatchLog) -> None:
         """Checks a log that starts at the map's first event: each event names the value that it replaced, and
         every acknowledged change is there at its revision."""
-        held: dict[str, tuple[str, int]] = {}
+        current_entries: dict[str, tuple[str, int]] = {}
         revisions: dict[int, int] = {}
         for event in log.events:
-            value, _ = held.get(event.key, (None, 0))
+            value, _ = current_entries.get(event.key, (None, 0))
             if event.kind == "cleared":
-                held = {key: entry for key, entry in held.items() if entry[1] != event.partition}
+                current_entries = {
+                    key: entry for key, entry in current_entries.items() if entry[1] != event.partition
+                }
                 continue
             if event.previous != value:
                 raise HistoryViolation(f"{self.name}: {event} replaced {value}")
             if event.kind == "put":
-                held[event.key] = (event.value, event.partition)
+                current_entries[event.key] = (event.value, event.partition)
                 number = int(event.value.split()[0])
                 key, _ = self._written[number - 1]
                 if event.key != key or number in revisions:
                     raise HistoryViolation(f"{self.name}: {event} is a duplicate, or of a change of {key}")
                 revisions[number] = event.revision
-            elif event.kind not in ("removed", "expired") or held.pop(event.key, None) is None:
+            elif event.kind not in ("removed", "expired") or current_entries.pop(event.key, None) is None:
                 raise HistoryViolation(f"{self.name}: {event}, but the key was not there")
         for number, (_, operation) in enumerate(self._written, start=1):
             received = revisions.get(number)

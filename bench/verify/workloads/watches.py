@@ -17,7 +17,7 @@ from quorate.router.client.openers import Openers
 WATCHERS_MAX: Final = 4
 LIMITS_MS: Final = (100, 1000, 4000)
 BUFFERS: Final = (64 * 1024, 4 << 20)
-Place = tuple[int, int]
+EventId = tuple[int, int]
 """Identifies an event by partition and revision. Each command of this workload produces one event."""
 
 
@@ -32,23 +32,23 @@ class Watcher:
         """The position at which the watcher started. None if it started before the first event, or has not
         started."""
         self.position: Position | None = None
-        self.received: dict[Place, Event] = {}
-        self.last: dict[int, int] = {}
+        self.received: dict[EventId, Event] = {}
+        self.last_revisions: dict[int, int] = {}
 
     def take(self, event: Event) -> None:
         """Records an event. Raises HistoryViolation if it is a duplicate or out of order."""
         if event.kind == "progress":
             return
-        if event.revision <= self.last.get(event.partition, -1):
+        if event.revision <= self.last_revisions.get(event.partition, -1):
             raise HistoryViolation(
-                f"watcher {self.number} got {event} after revision {self.last[event.partition]}"
+                f"watcher {self.number} got {event} after revision {self.last_revisions[event.partition]}"
             )
-        self.last[event.partition] = event.revision
+        self.last_revisions[event.partition] = event.revision
         self.received[event.partition, event.revision] = event
 
-    def covers(self, place: Place) -> bool:
+    def covers(self, event_id: EventId) -> bool:
         """Whether the event lies between the watcher's start and its current position."""
-        partition, revision = place
+        partition, revision = event_id
         if self.position is None or self.position.revision(partition) < revision:
             return False
         return self.start is None or self.start.revision(partition) < revision
@@ -66,7 +66,7 @@ class WatchWorkload(Workload):
         """How many events were delivered to watchers."""
         self._keys = [f"k{number}" for number in range(keys)]
         self._watchers: list[Watcher] = []
-        self._put: dict[int, tuple[str, int]] = {}
+        self._acknowledged_puts: dict[int, tuple[str, int]] = {}
         """By value: key and revision of acknowledged puts."""
         self._values = 0
 
@@ -75,7 +75,7 @@ class WatchWorkload(Workload):
         if runtime.random.randrange(10):
             await self._write(entries, runtime)
             return
-        watcher = self._free(runtime)
+        watcher = self._pick_idle_watcher(runtime)
         if watcher is not None:
             watcher.client = client
             limit_ms = runtime.random.choice(LIMITS_MS)
@@ -86,14 +86,14 @@ class WatchWorkload(Workload):
             finally:
                 watcher.client = None
 
-    def _free(self, runtime: Runtime) -> Watcher | None:
-        free = [watcher for watcher in self._watchers if watcher.client is None]
+    def _pick_idle_watcher(self, runtime: Runtime) -> Watcher | None:
+        idle_watchers = [watcher for watcher in self._watchers if watcher.client is None]
         if len(self._watchers) < WATCHERS_MAX:
             self._watchers.append(Watcher(len(self._watchers)))
             return self._watchers[-1]
-        return runtime.random.choice(free) if free else None
+        return runtime.random.choice(idle_watchers) if idle_watchers else None
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         for watcher in self._watchers:
             if watcher.client is client:
                 watcher.client = None
@@ -108,7 +108,7 @@ class WatchWorkload(Workload):
         limit_ms = runtime.random.choice((200, 5000, 60_000))
         revision = await attempt(runtime, limit_ms, lambda: entries.put(key, value), self.name)
         if revision is not None:
-            self._put[value] = key, revision
+            self._acknowledged_puts[value] = key, revision
 
     async def _watch(self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None) -> None:
         """Runs the watcher until its position covers ``until``, or forever if ``until`` is None."""
@@ -120,7 +120,7 @@ class WatchWorkload(Workload):
                     if watcher.position is None:
                         # The position stays None while the map does not exist.
                         watcher.start = watcher.position = events.position
-                    await self._take(watcher, events, until)
+                    await self._receive_events(watcher, events, until)
             except QuorateError as error:
                 # A watch fails when its buffer overflows or no node is reachable. The loop then resumes it.
                 if not isinstance(error, WatchOverflow):
@@ -128,7 +128,7 @@ class WatchWorkload(Workload):
                 continue
             return
 
-    async def _take(self, watcher: Watcher, events: Watch, until: Position | None) -> None:
+    async def _receive_events(self, watcher: Watcher, events: Watch, until: Position | None) -> None:
         while until is None or watcher.position is None or not watcher.position.covers(until):
             event = await events.__anext__()
             watcher.take(event)
@@ -138,42 +138,44 @@ class WatchWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         entries = client.map(self.name)
         await entries.put("end", 0)
-        there = {key: value async for key, value in entries.items()}
+        stored = {key: value async for key, value in entries.items()}
         until = await entries.position()
         for watcher in self._watchers:
             await self._watch(watcher, entries, runtime, until)
-        self._judge()
+        self._check_watchers()
         mirror: dict[object, object] = {}
         async with entries.watch(initial=True, progress=True) as events:
             async for event in events:
                 if event.kind == "progress":
                     break
                 mirror[event.key] = event.value
-        if mirror != there:
-            raise HistoryViolation(f"{self.name}: the watch listed {mirror}, the map holds {there}")
+        if mirror != stored:
+            raise HistoryViolation(f"{self.name}: the watch listed {mirror}, the map holds {stored}")
 
-    def _judge(self) -> None:
-        everything: dict[Place, Event] = {}
+    def _check_watchers(self) -> None:
+        all_events: dict[EventId, Event] = {}
         for watcher in self._watchers:
-            for place, event in watcher.received.items():
-                if everything.setdefault(place, event) != event:
-                    raise HistoryViolation(f"{self.name}: watchers got both {event} and {everything[place]}")
+            for event_id, event in watcher.received.items():
+                if all_events.setdefault(event_id, event) != event:
+                    raise HistoryViolation(
+                        f"{self.name}: watchers got both {event} and {all_events[event_id]}"
+                    )
         for watcher in self._watchers:
-            for place, event in everything.items():
-                if watcher.covers(place) and place not in watcher.received:
+            for event_id, event in all_events.items():
+                if watcher.covers(event_id) and event_id not in watcher.received:
                     raise HistoryViolation(f"{self.name}: watcher {watcher.number} missed {event}")
-        values = {event.value: event for event in everything.values() if event.kind == "put"}
-        for value, (key, revision) in self._put.items():
+        values = {event.value: event for event in all_events.values() if event.kind == "put"}
+        for value, (key, revision) in self._acknowledged_puts.items():
             seen = values.get(value)
             if seen is not None and (seen.key, seen.revision) != (key, revision):
                 raise HistoryViolation(f"{self.name}: {key} was put at {revision}, but watchers got {seen}")
-        self._judge_acknowledged(everything)
+        self._check_acknowledged(all_events)
 
-    def _judge_acknowledged(self, everything: dict[Place, Event]) -> None:
+    def _check_acknowledged(self, all_events: dict[EventId, Event]) -> None:
         """Checks that each acknowledged put was delivered to every watcher that covered its revision."""
-        partitions = {event.key: event.partition for event in everything.values()}
-        delivered = {(event.key, event.revision) for event in everything.values()}
-        for key, revision in self._put.values():
+        partitions = {event.key: event.partition for event in all_events.values()}
+        delivered = {(event.key, event.revision) for event in all_events.values()}
+        for key, revision in self._acknowledged_puts.values():
             partition = partitions.get(key)
             if partition is None or (key, revision) in delivered:
                 continue

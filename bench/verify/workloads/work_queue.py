@@ -18,7 +18,7 @@ DRAIN_LIMIT_MS: Final = 90_000
 expire."""
 
 
-class _Known:
+class _TaskRecord:
     """The known history of a submitted task."""
 
     __slots__ = ("done", "holder", "token")
@@ -44,10 +44,10 @@ class WorkQueueWorkload(Workload):
 
     def __init__(self, name: str = "work") -> None:
         super().__init__(name)
-        self._tasks: dict[int, _Known] = {}
+        self._tasks: dict[int, _TaskRecord] = {}
         """The known tasks, by id. A task whose submission was not acknowledged is added when a worker takes
         it."""
-        self._unsure: set[int] = set()
+        self._maybe_completed: set[int] = set()
         """Tasks that a call of unknown outcome may have completed."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -59,22 +59,24 @@ class WorkQueueWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         end_ms = runtime.now_ms() + DRAIN_LIMIT_MS
         queue = client.work_queue(self.name)
-        while left := [id for id, known in self._tasks.items() if not known.done and id not in self._unsure]:
+        while unfinished_ids := [
+            id for id, known in self._tasks.items() if not known.done and id not in self._maybe_completed
+        ]:
             try:
                 task = await runtime.within(max(1, end_ms - runtime.now_ms()), queue.take)
             except TimeLimit:
-                raise HistoryViolation(f"{self.name}: the tasks {left} are lost") from None
-            self._given(client, task)
-            known = self._tasks[task.id]
-            known.holder = None
+                raise HistoryViolation(f"{self.name}: the tasks {unfinished_ids} are lost") from None
+            self._on_task_taken(client, task)
+            record = self._tasks[task.id]
+            record.holder = None
             if not await task.complete():
                 raise HistoryViolation(f"{self.name}: the only worker could not complete task {task.id}")
-            known.done = True
+            record.done = True
 
-    def died(self, client: Openers) -> None:
-        for known in self._tasks.values():
-            if known.holder is not None and known.holder[0] is client:
-                known.holder = None
+    def on_client_died(self, client: Openers) -> None:
+        for record in self._tasks.values():
+            if record.holder is not None and record.holder[0] is client:
+                record.holder = None
 
     async def _submit(self, client: Openers, runtime: Runtime) -> None:
         priority, delay = runtime.random.choice((0, 0, 0, -3, 5)), runtime.random.choice((0, 0, 0, 0.3, 2.0))
@@ -85,7 +87,7 @@ class WorkQueueWorkload(Workload):
             lambda: queue.submit(runtime.now_ms(), priority=priority, delay=delay),
         )
         if id is not None:
-            self._tasks.setdefault(id, _Known())
+            self._tasks.setdefault(id, _TaskRecord())
 
     async def _work(self, client: Openers, runtime: Runtime) -> None:
         queue = client.work_queue(self.name)
@@ -95,12 +97,12 @@ class WorkQueueWorkload(Workload):
         )
         if task is None:
             return
-        self._given(client, task, is_limited=limit is not None)
+        self._on_task_taken(client, task, is_limited=limit is not None)
         await runtime.sleep_ms(runtime.random.choice((0, 0, 5, 50, 400, 3000)))
         if limit is None or runtime.random.randrange(4):  # Otherwise the task is abandoned until its timeout.
-            await self._end(task, runtime)
+            await self._finish_task(task, runtime)
 
-    async def _end(self, task: Task, runtime: Runtime) -> None:
+    async def _finish_task(self, task: Task, runtime: Runtime) -> None:
         """Fails, releases or completes the task, chosen at random."""
         self._stop_holding(task)
         dice = runtime.random.randrange(8)
@@ -121,41 +123,41 @@ class WorkQueueWorkload(Workload):
         for task in tasks:
             self._stop_holding(task)
             # Stays uncertain until the answer arrives, and forever if the worker dies first.
-            self._unsure.add(task.id)
+            self._maybe_completed.add(task.id)
         try:
             completed = await call()
         except QuorateError as error:
             raise_if_final(error, self.name)
             return
         for task, was_held, is_done in zip(tasks, were_held, completed, strict=True):
-            known = self._tasks[task.id]
+            record = self._tasks[task.id]
             if is_done:
-                if known.token > task.token or known.done:
+                if record.token > task.token or record.done:
                     raise HistoryViolation(
                         f"{self.name}: task {task.id} is completed under the old token {task.token}"
                     )
-                known.done = True
+                record.done = True
             # If the lease was lost during the call, the task may have been completed anyway.
             elif not was_held or task.state in HELD:
-                self._unsure.discard(task.id)
+                self._maybe_completed.discard(task.id)
 
     def _stop_holding(self, task: Task) -> None:
-        known = self._tasks[task.id]
-        if known.holder is not None and known.holder[1] is task:
-            known.holder = None
+        record = self._tasks[task.id]
+        if record.holder is not None and record.holder[1] is task:
+            record.holder = None
 
-    def _given(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
-        known = self._tasks.setdefault(task.id, _Known())
-        if is_limited and task.token < known.token:
+    def _on_task_taken(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
+        record = self._tasks.setdefault(task.id, _TaskRecord())
+        if is_limited and task.token < record.token:
             return  # The answer came after the task's timeout, and another worker has taken the task since.
-        if known.done:
+        if record.done:
             raise HistoryViolation(f"{self.name}: task {task.id} is given to a worker after it was completed")
-        if known.holder is not None and known.holder[1].state in HELD:
+        if record.holder is not None and record.holder[1].state in HELD:
             raise HistoryViolation(f"{self.name}: task {task.id} is given to a second worker")
-        if task.token <= known.token:
-            raise HistoryViolation(f"{self.name}: task {task.id} has token {task.token} after {known.token}")
-        known.token = task.token
-        known.holder = None if is_limited else (client, task)
+        if task.token <= record.token:
+            raise HistoryViolation(f"{self.name}: task {task.id} has token {task.token} after {record.token}")
+        record.token = task.token
+        record.holder = None if is_limited else (client, task)
 
 
 class ManyTasksWorkload(WorkQueueWorkload):
@@ -177,7 +179,7 @@ class ManyTasksWorkload(WorkQueueWorkload):
         elif dice < 4:
             values = range(random.choice((1, 3, 8)))
             for id in await attempt(runtime, limit_ms, lambda: queue.submit_many(values, ttl=86_400)) or ():
-                self._tasks.setdefault(id, _Known())
+                self._tasks.setdefault(id, _TaskRecord())
         else:
             await self._work_on_many(client, runtime)
 
@@ -189,8 +191,8 @@ class ManyTasksWorkload(WorkQueueWorkload):
         queue, random = client.work_queue(self.name), runtime.random
         tasks = await attempt(runtime, random.choice((5, 300, 2000)), lambda: queue.take_many(5)) or []
         for task in tasks:
-            self._given(client, task)
+            self._on_task_taken(client, task)
         await runtime.sleep_ms(random.choice((0, 5, 400)))
         if tasks and random.randrange(4) == 0:
-            await self._end(tasks.pop(), runtime)
+            await self._finish_task(tasks.pop(), runtime)
         await self._complete(tasks, lambda: queue.complete_many(tasks))

@@ -40,7 +40,7 @@ class Workload:
         HistoryViolation."""
         raise NotImplementedError
 
-    def died(self, client: Openers) -> None:
+    def on_client_died(self, client: Openers) -> None:
         """Called when a client's process has died, so that everything it held is void."""
 
 

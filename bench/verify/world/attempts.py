@@ -22,7 +22,7 @@ def check_finishes(engine: Engine) -> None:
     that flag, so call this after each round."""
     for group, driver in engine.groups.items():
         applier = driver.applying.opened
-        if applier is not None and applier.two_phase.broken:
+        if applier is not None and applier.two_phase.failed_replays:
             raise InvariantViolation(f"group {group}: the FINISH of a committed transaction has failed")
 
 
@@ -30,12 +30,14 @@ def has_attempts(engine: Engine) -> bool:
     """Whether a cross-group transaction is in progress on any replica: it has a reservation, a decision, or a
     request blocked by one."""
     return any(
-        driver.applier.reserved or driver.applier.two_phase.decisions or driver.applying.conflicts.lines
+        driver.applier.reserved_slots
+        or driver.applier.two_phase.decisions
+        or driver.applying.conflicts.queues
         for driver in engine.groups.values()
     )
 
 
-def leftovers(keys: Iterable[bytes]) -> Iterator[tuple[int, str]]:
+def find_leftover_rows(keys: Iterable[bytes]) -> Iterator[tuple[int, str]]:
     """Yields the slot and kind of each row that should exist only while a transaction is unfinished."""
     for key in keys:
         slot, owner, revision, _, table = PREFIX.unpack_from(key)

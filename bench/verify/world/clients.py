@@ -65,19 +65,21 @@ class SimClient(Openers):
         self._trace = trace
         self._cluster = cluster
         self._listeners = listeners
-        self._who = f"c{number}"
+        self._trace_name = f"c{number}"
         self._random = seed.stream(f"wires/{number}")
         random = seed.stream(f"client/{number}")
         rate = PPM + random.randint(-CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
         self.clock: Final = Clock(heap, start_ms=random.randint(0, 1 << 30), rate_ppm=rate)
-        known = [address for address, node in cluster.addresses.items() if node in cluster.nodes]
+        live_addresses = [address for address, node in cluster.addresses.items() if node in cluster.nodes]
         identity = random.randbytes(16)
-        self._given: Final = addresses or random.sample(known, random.randint(1, len(known)))
+        self._initial_addresses: Final = addresses or random.sample(
+            live_addresses, random.randint(1, len(live_addresses))
+        )
         self.core: Final = SessionCore(
             identity,
-            self._given,
+            self._initial_addresses,
             seed.stream(f"session/{number}"),
-            name=self._who,
+            name=self._trace_name,
             settings=SessionSettings(timeout_ms=timeout_ms),
         )
         port = SimPort(self)
@@ -89,9 +91,9 @@ class SimClient(Openers):
                 "",
                 port,
                 history[0],
-                client=self._who,
+                client=self._trace_name,
                 names=history[1],
-                granted=partial(self._granted, history[0]),
+                granted=partial(self._on_granted, history[0]),
             )
         )
         """The client that callers use: this one, or one that records their calls."""
@@ -99,7 +101,7 @@ class SimClient(Openers):
         """Grants that may be held, each with the action that records the loss of its lease."""
         self._wires: dict[int, Wire] = {}
         self._tasks: list[Task[Any]] = []
-        self._counted: list[Task[Any]] = []
+        self._counted_tasks: list[Task[Any]] = []
         self._backlog: list[Callable[[], None]] = []
         self._paused = False
         self._cuts = 0
@@ -109,23 +111,23 @@ class SimClient(Openers):
         self._wake_at = -1
         self.touch()
 
-    def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
+    def _on_granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
         """Tracks a new grant, so that the loss of its lease is recorded. The lease is lost when the group
         says so, or when it expires by this client's clock, which keeps running while the process is paused or
         dead."""
         token = grant.token
         self._grants[grant] = lambda: recorder.expire(kind, name, token, lets_go=self._leaving)
         recorder.follow(kind, name, token, lambda: grant.remaining() * PPM / self.clock.rate_ppm)
-        self._look_at(grant)
+        self._poll_grant(grant)
 
-    def _look_at(self, grant: Held) -> None:
+    def _poll_grant(self, grant: Held) -> None:
         if grant.state == RELEASED:
             self._grants.pop(grant, None)
             return
         left_ms = math.ceil(grant.remaining() * 1000)
         self._record_losses()
         if grant in self._grants:
-            self._heap.after(self.clock.true_delay_ms(max(left_ms, 1)), partial(self._look_at, grant))
+            self._heap.after(self.clock.true_delay_ms(max(left_ms, 1)), partial(self._poll_grant, grant))
 
     def _record_losses(self) -> None:
         for grant in [grant for grant in self._grants if grant.state == LeaseState.LOST]:
@@ -139,7 +141,7 @@ class SimClient(Openers):
         """Runs an action in the process after a delay by this client's clock."""
         self._heap.after(self.clock.true_delay_ms(delay_ms), lambda: self._run(action))
 
-    def at_once(self, action: Callable[[], None]) -> None:
+    def run_batched(self, action: Callable[[], None]) -> None:
         if self._polling:
             action()
             return
@@ -157,7 +159,7 @@ class SimClient(Openers):
         self._tasks = [other for other in self._tasks if not other.is_done]
         self._tasks.append(task)
         if counted:
-            self._counted.append(task)
+            self._counted_tasks.append(task)
 
     def touch(self) -> None:
         """Polls the core until it has nothing more to do."""
@@ -170,7 +172,7 @@ class SimClient(Openers):
                 if not self._dirty or not self.alive:
                     return
                 self._dirty = False
-                self._carry_out(self.core.poll(self.now_ms()))
+                self._apply_output(self.core.poll(self.now_ms()))
         finally:
             self._polling = False
         raise InvariantViolation(f"client {self.number}'s core has more to do after each poll")
@@ -186,7 +188,9 @@ class SimClient(Openers):
         """Whether the client can never connect: it has no shard map yet, and all its initial nodes were
         removed permanently."""
         nodes, addresses = self._cluster.nodes, self._cluster.addresses
-        return self.core.shard_map is None and all(addresses[one] not in nodes for one in self._given)
+        return self.core.shard_map is None and all(
+            addresses[one] not in nodes for one in self._initial_addresses
+        )
 
     def pause(self, length_ms: int) -> None:
         """Pauses the process for a while, as SIGSTOP does. Its clock keeps running."""
@@ -212,15 +216,15 @@ class SimClient(Openers):
     def die(self) -> int:
         """Kills the process. Returns how many of its counted tasks had not ended."""
         self.alive = False
-        open_ = 0
-        for task in self._counted:
-            open_ += not task.is_done and not task.dropped
+        unfinished = 0
+        for task in self._counted_tasks:
+            unfinished += not task.is_done and not task.dropped
         for task in self._tasks:
             task.drop()
         for wire in list(self._wires.values()):
             wire.disconnect(client_knows=True)
         self._wires.clear()
-        return open_
+        return unfinished
 
     def heal(self) -> None:
         """Ends all faults of this client."""
@@ -240,32 +244,32 @@ class SimClient(Openers):
             return f"c{self.number}: gone"
         now = self.now_ms()
         groups = "; ".join(
-            f"g{group} {one.state.value} number {one.number}"
+            f"g{group} {registration.state.value} number {registration.number}"
             for group, session in sorted(self.core.groups.items())
-            for one in session.registrations()
+            for registration in session.registrations()
         )
-        tasks = sum(not task.is_done for task in self._counted)
+        tasks = sum(not task.is_done for task in self._counted_tasks)
         return f"c{self.number}: {self.core.state(now)}, {len(self._wires)} wires, {tasks} tasks; {groups}"
 
     # --- Connections --------------------------------------------------------------------------------
 
     def receive(self, connection: int, data: bytes) -> None:
-        self._run(lambda: self._received(connection, data))
+        self._run(lambda: self._on_received(connection, data))
 
-    def disconnected(self, connection: int) -> None:
-        self._run(lambda: self._lost(connection))
+    def on_disconnected(self, connection: int) -> None:
+        self._run(lambda: self._on_disconnected(connection))
 
-    def _received(self, connection: int, data: bytes) -> None:
+    def _on_received(self, connection: int, data: bytes) -> None:
         if connection in self._wires:
             digest = xxh3_64_intdigest(data)
-            self._trace(self._who, f"hears on {connection}: {len(data)} bytes, {digest:016x}")
-            self.core.received(self.now_ms(), connection, data)
+            self._trace(self._trace_name, f"hears on {connection}: {len(data)} bytes, {digest:016x}")
+            self.core.on_received(self.now_ms(), connection, data)
             self.touch()
 
-    def _lost(self, connection: int) -> None:
-        self._trace(self._who, f"loses connection {connection}")
+    def _on_disconnected(self, connection: int) -> None:
+        self._trace(self._trace_name, f"loses connection {connection}")
         self._wires.pop(connection, None)
-        self.core.disconnected(self.now_ms(), connection)
+        self.core.on_disconnected(self.now_ms(), connection)
         self.touch()
 
     def _dial(self, connection: int, address: str) -> None:
@@ -273,19 +277,23 @@ class SimClient(Openers):
         node = self._cluster.addresses.get(address)
         listener = None if node is None else self._listeners.get(node)
         if self.is_cut_off:
-            self._heap.after(self._random.randint(*TIMEOUT_MS), lambda: self.disconnected(connection))
+            self._heap.after(self._random.randint(*TIMEOUT_MS), lambda: self.on_disconnected(connection))
         elif listener is None or not listener.is_open:
-            self._heap.after(self._random.randint(*REFUSAL_MS), lambda: self.disconnected(connection))
+            self._heap.after(self._random.randint(*REFUSAL_MS), lambda: self.on_disconnected(connection))
         else:
             wire = Wire(self._heap, self._random, self, connection, listener)
             self._wires[connection] = wire
             listener.accept(wire)
-            self._heap.after(self._random.randint(*REFUSAL_MS), lambda: self._run(lambda: self._dialed(wire)))
+            self._heap.after(
+                self._random.randint(*REFUSAL_MS), lambda: self._run(lambda: self._on_connected(wire))
+            )
 
-    def _dialed(self, wire: Wire) -> None:
+    def _on_connected(self, wire: Wire) -> None:
         if not wire.broken:
-            self._trace(self._who, f"connection {wire.connection} to n{wire.listener.node.node} stands")
-            self.core.connected(self.now_ms(), wire.connection)
+            self._trace(
+                self._trace_name, f"connection {wire.connection} to n{wire.listener.node.node} stands"
+            )
+            self.core.on_connected(self.now_ms(), wire.connection)
             self.touch()
 
     # --- The core -----------------------------------------------------------------------------------
@@ -297,7 +305,7 @@ class SimClient(Openers):
         elif self.alive:
             action()
 
-    def _carry_out(self, output: Output) -> None:
+    def _apply_output(self, output: Output) -> None:
         for connection, data in output.frames:
             wire = self._wires.get(connection)
             if wire is not None:
@@ -307,10 +315,10 @@ class SimClient(Openers):
             if wire is not None:
                 wire.disconnect(client_knows=True)
         for connection, address in output.dial:
-            self._trace(self._who, f"dials {address} as connection {connection}")
+            self._trace(self._trace_name, f"dials {address} as connection {connection}")
             self._dial(connection, address)
         for lease in output.lost:
-            self._trace(self._who, f"judges its lease with g{lease.group} lost, number {lease.number}")
+            self._trace(self._trace_name, f"judges its lease with g{lease.group} lost, number {lease.number}")
             if not self.may_lose_leases:
                 raise InvariantViolation(f"client {self.number} lost a lease, although its keepalives arrive")
         if output.lost:
@@ -327,8 +335,8 @@ class SimClient(Openers):
             self._wake_at = output.wake_ms
             self.after(max(output.wake_ms - self.now_ms(), 1), lambda: self._wake(output.wake_ms))
 
-    def _wake(self, at: int) -> None:
-        if at == self._wake_at:
+    def _wake(self, wake_ms: int) -> None:
+        if wake_ms == self._wake_at:
             self._wake_at = -1
             self.touch()
 
@@ -336,7 +344,7 @@ class SimClient(Openers):
         if not self._paused:
             return
         self._paused = False
-        self._trace(self._who, "goes on after a pause")
+        self._trace(self._trace_name, "goes on after a pause")
         backlog, self._backlog = self._backlog, []
         for action in backlog:
             self._run(action)

@@ -133,7 +133,7 @@ class Trace:
         self._digest.update(line.encode())
         self._show(line)
 
-    def aside(self, who: str, what: str) -> None:
+    def show_unhashed(self, who: str, what: str) -> None:
         """Shows a line without adding it to the digest."""
         self._show(f"{self._heap.now_ms:>7} {who:<6} {what}")
 

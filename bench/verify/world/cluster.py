@@ -8,7 +8,7 @@ from functools import partial
 from random import Random
 from typing import Final
 
-from quorate.bench.verify.world.attempts import has_attempts, leftovers
+from quorate.bench.verify.world.attempts import find_leftover_rows, has_attempts
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.nodes import Ledgers, SimNode
@@ -54,9 +54,9 @@ class Cluster(Hosts[bytes, SimNode]):
     ) -> None:
         """``release``: the feature levels that the nodes support at the start. ``machines``: the versions of
         users' state machines that all nodes have."""
-        super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
-        infos = tuple(_info(node) for node in self.nodes)
-        self.founding: Final = InitialCluster(
+        super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_may_be_lost)
+        infos = tuple(_make_node_info(node) for node in self.nodes)
+        self.initial_cluster: Final = InitialCluster(
             infos, groups, replicas, level=release.highest, ordering=ordering
         )
         self.releases: Final = dict.fromkeys(self.nodes, release)
@@ -68,9 +68,9 @@ class Cluster(Hosts[bytes, SimNode]):
         self.restarts_failed = False
         """Whether a node that stops after a failed sync is restarted at once. Becomes True when healing
         begins."""
-        self.retired: Callable[[NodeId], None] = lambda node: None
+        self.on_retired: Callable[[NodeId], None] = lambda node: None
         self.operator: Final = Operator(heap, self, seed.stream("operator"))
-        self.addresses: Final = {node.client_address: node.id for node in self.founding.nodes}
+        self.addresses: Final = {node.client_address: node.id for node in self.initial_cluster.nodes}
         """Node ids by client address. A node that joins is added when it starts."""
         self._joined: dict[NodeId, tuple[NodeInfo, ReplicaId, dict[ReplicaId, NodeId]]] = {}
         """For each node that joined after bootstrap: its addresses, its replica id in group 0, and the node
@@ -80,7 +80,7 @@ class Cluster(Hosts[bytes, SimNode]):
     def crash(self, node: NodeId) -> None:
         self.snapshots += self.up[node].engine.snapshots.receiver.installed
         super().crash(node)
-        self.stopped(node)
+        self.on_stopped(node)
 
     def restart(self, node: NodeId) -> None:
         if node in self._retired:
@@ -88,24 +88,24 @@ class Cluster(Hosts[bytes, SimNode]):
         self.boots += 1
         self.disks[node].sync_fails = False
         try:
-            started = self._boot(node)
-        except StoreDamaged as damaged:
-            self.trace(f"n{node}", f"does not serve: {damaged}")
+            sim_node = self._boot(node)
+        except StoreDamaged as error:
+            self.trace(f"n{node}", f"does not serve: {error}")
             return
         self.trace(f"n{node}", f"starts as boot {self.boots}")
-        self.up[node] = started
-        self.network.attach(started)
-        self.started(node)
-        started.start(partial(self._enter, node))
+        self.up[node] = sim_node
+        self.network.attach(sim_node)
+        self.on_started(node)
+        sim_node.start(partial(self._enter, node))
 
     def _enter(self, node: NodeId, engine: Engine) -> None:
         """Makes a node bootstrap the cluster, or join it."""
         if node in self._joined:
-            own, replica, nodes = self._joined[node]
-            engine.register(own, None)
+            info, replica, nodes = self._joined[node]
+            engine.register(info, None)
             engine.join(replica, nodes)
         else:
-            engine.form(self.founding)
+            engine.form(self.initial_cluster)
 
     def _boot(self, node: NodeId) -> SimNode:
         return SimNode(
@@ -119,10 +119,10 @@ class Cluster(Hosts[bytes, SimNode]):
             network=self.network,
             ledgers=self.ledgers,
             sync_ms=self.sync_ms[node],
-            failed=self._sync_failed,
+            failed=self._on_sync_failed,
             settings=self.settings,
             failpoints=self.failpoints,
-            died=self._died,
+            died=self._on_failpoint,
             releases=self.releases,
         )
 
@@ -138,15 +138,15 @@ class Cluster(Hosts[bytes, SimNode]):
         """Does nothing: the disks are in memory."""
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
-        led = [
+        leaders = [
             (node, driver)
             for _, node in sorted(self.up.items())
             for _, driver in sorted(node.engine.groups.items())
             if driver.leads
         ]
-        if not led:
+        if not leaders:
             return None
-        node, driver = led[pick % len(led)]
+        node, driver = leaders[pick % len(leaders)]
         node.run(lambda: self._transfer(node, driver, to))
         return node.node
 
@@ -198,9 +198,9 @@ class Cluster(Hosts[bytes, SimNode]):
         if state is None:
             raise InvariantViolation(f"node {node} was admitted to a cluster that has not formed")
         nodes = {placed.replica: placed.node for placed in state.placements[SYSTEM_GROUP]}
-        own = state.shard_map.nodes[node]
-        self._joined[node] = own, replica, nodes
-        self.addresses[own.client_address] = node
+        info = state.shard_map.nodes[node]
+        self._joined[node] = info, replica, nodes
+        self.addresses[info.client_address] = node
         self.releases[node] = OWN_LEVELS
         self.add(node, start_ms=node * START_MS)
         self.restart(node)
@@ -222,11 +222,11 @@ class Cluster(Hosts[bytes, SimNode]):
             system = node.engine.groups.get(SYSTEM_GROUP)
             if system is None or not system.leads or node.levels != OWN_LEVELS:
                 continue
-            seen = node.engine.forwarding.levels
-            if any(known != self.releases[peer] for peer, known in seen.items()):
+            peer_levels = node.engine.forwarding.levels
+            if any(known != self.releases[peer] for peer, known in peer_levels.items()):
                 return None
             state = node.engine.cluster
-            if state is None or levels.obstacle_to_level(state, node.node, seen, LEVEL):
+            if state is None or levels.find_upgrade_obstacle(state, node.node, peer_levels, LEVEL):
                 return None
             return level_record(LEVEL)
         return None
@@ -246,7 +246,7 @@ class Cluster(Hosts[bytes, SimNode]):
         self.nodes.remove(node)
         if node in self.up:
             self.crash(node)
-        self.retired(node)
+        self.on_retired(node)
 
     @property
     def installed(self) -> int:
@@ -268,7 +268,9 @@ class Cluster(Hosts[bytes, SimNode]):
         """Whether all replicas of each group have applied and written the same index, with the same state
         hash."""
         positions = (self._positions(group) for group in self.groups)
-        return self.has_formed() and all(len(found) == 1 and min(found)[0] >= 0 for found in positions)
+        return self.has_formed() and all(
+            len(group_positions) == 1 and min(group_positions)[0] >= 0 for group_positions in positions
+        )
 
     def has_no_attempts(self) -> bool:
         """Whether all transactions across groups have ended."""
@@ -283,7 +285,7 @@ class Cluster(Hosts[bytes, SimNode]):
     def _positions(self, group: GroupId) -> set[tuple[int, int]]:
         """Returns the set of (written applied index, state hash) over the group's running replicas. A replica
         that has not applied and written its whole log contributes (-1, node)."""
-        found: set[tuple[int, int]] = set()
+        positions: set[tuple[int, int]] = set()
         for number, node in self.up.items():
             driver = node.engine.groups.get(group)
             if driver is None:
@@ -291,10 +293,10 @@ class Cluster(Hosts[bytes, SimNode]):
             image = node.disk.live
             applied = image.applied[group][0]
             if applied == driver.replica.applied == driver.replica.last_index:
-                found.add((applied, image.state(group, driver.epoch).sum))
+                positions.add((applied, image.state(group, driver.epoch).sum))
             else:
-                found.add((-1, number))
-        return found
+                positions.add((-1, number))
+        return positions
 
     def check_hashes(self) -> None:
         """Raises InvariantViolation if two replicas at the same index differ in their state."""
@@ -309,17 +311,19 @@ class Cluster(Hosts[bytes, SimNode]):
         self.check_hashes()
         for node in self.up.values():
             for group, driver in node.engine.groups.items():
-                for slot, what in leftovers(node.disk.live.state(group, driver.epoch).rows):
+                for slot, row_kind in find_leftover_rows(node.disk.live.state(group, driver.epoch).rows):
                     if slot in driver.applier.slots.epochs:
-                        raise InvariantViolation(f"group {group}: a {what} is left in slot {slot}")
+                        raise InvariantViolation(f"group {group}: a {row_kind} is left in slot {slot}")
         state, owners = self.state, self.ledgers.slots.owners
         if state is None:
             return
-        wrong = [slot for slot, group in enumerate(state.shard_map.owners) if owners.get(slot) != group]
-        if wrong:
-            slot = wrong[0]
+        misplaced_slots = [
+            slot for slot, group in enumerate(state.shard_map.owners) if owners.get(slot) != group
+        ]
+        if misplaced_slots:
+            slot = misplaced_slots[0]
             raise InvariantViolation(
-                f"{len(wrong)} slots are not where the shard map says: slot {slot} is served by group"
+                f"{len(misplaced_slots)} slots are not where the shard map says: slot {slot} is served by group"
                 f" {owners.get(slot)}, not by {state.shard_map.owners[slot]}"
             )
 
@@ -337,11 +341,11 @@ class Cluster(Hosts[bytes, SimNode]):
             lines.append(f"n{number}: " + "; ".join(states))
         return "\n".join(lines)
 
-    def _died(self, node: NodeId, point: str) -> None:
+    def _on_failpoint(self, node: NodeId, point: str) -> None:
         self.trace(f"n{node}", f"dies at {point}")
         self.crash(node)
 
-    def _sync_failed(self, node: NodeId) -> None:
+    def _on_sync_failed(self, node: NodeId) -> None:
         self.trace(f"n{node}", "stops: its sync failed")
         self.crash(node)
         if self.restarts_failed:
@@ -350,10 +354,12 @@ class Cluster(Hosts[bytes, SimNode]):
 
 def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSettings:
     """The settings of all engines of a run."""
-    return replace(_settings(seed.stream("settings"), seed.stream("rest").random() < 0.8), machines=machines)
+    return replace(
+        _draw_limits(seed.stream("settings"), seed.stream("rest").random() < 0.8), machines=machines
+    )
 
 
-def _settings(random: Random, quiesces: bool) -> EngineSettings:
+def _draw_limits(random: Random, quiesces: bool) -> EngineSettings:
     """Draws engine settings. Most runs get small limits, so that logs are truncated and snapshots sent within
     seconds. ``quiesces``: whether idle groups may quiesce."""
     if random.random() < 0.2:
@@ -379,9 +385,9 @@ def _settings(random: Random, quiesces: bool) -> EngineSettings:
     )
 
 
-def _is_loose(section: bytes) -> bool:
+def _may_be_lost(section: bytes) -> bool:
     return section[0] in (SectionKind.RAFT, SectionKind.HEARTBEATS)
 
 
-def _info(node: NodeId) -> NodeInfo:
+def _make_node_info(node: NodeId) -> NodeInfo:
     return NodeInfo(node, f"n{node}", f"client-{node}:1", f"peer-{node}:1", bytes([node]) * 16)

@@ -83,7 +83,7 @@ class SimBatch:
 
     @property
     def changes_rows(self) -> bool:
-        """Whether :meth:`carry_out_rows` does anything."""
+        """Whether :meth:`apply_rows_to` does anything."""
         return bool(self._rows[-1] or self.spans or self.drops or self.destroys)
 
     def rows(self) -> Iterator[tuple[bytes, bytes | None]]:
@@ -120,7 +120,7 @@ class SimBatch:
         self.spans.append((group, epoch, first, last))
         self._rows.append({})
 
-    def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
+    def set_applied(self, group: GroupId, index: Index, membership: Membership) -> None:
         self.applies.append((group, index, membership))
 
     def create(self, replica: StoredReplica) -> None:
@@ -144,7 +144,7 @@ class SimBatch:
         self.applies.append((replica.identity.group, replica.applied, replica.membership))
         self.hard_states.append((replica.identity.group, replica.hard_state))
 
-    def carry_out(self, image: Image, *, checks_votes: bool = True) -> None:
+    def apply_to(self, image: Image, *, checks_votes: bool = True) -> None:
         """Applies the batch to ``image``, except for the state machine's rows."""
         if self.round_number != image.last_round + 1:
             raise InvariantViolation(f"round {self.round_number} is written after {image.last_round}")
@@ -184,7 +184,7 @@ class SimBatch:
                 raise InvariantViolation(f"group {group}: the log is cut at {index}, which is not applied")
             image.log(group).cut(index, term, keep=keep)
 
-    def carry_out_rows(self, image: Image) -> None:
+    def apply_rows_to(self, image: Image) -> None:
         """Applies the batch's changes of state machine rows to ``image``."""
         for state in self.drops:
             image.rows.pop(state, None)
@@ -200,14 +200,14 @@ class SimBatch:
 
 
 def _check_hard_state(
-    group: GroupId, former: HardState | None, state: HardState, *, checks_votes: bool
+    group: GroupId, previous: HardState | None, state: HardState, *, checks_votes: bool
 ) -> None:
-    if former is None:
+    if previous is None:
         return
-    if state.term < former.term or state.commit < former.commit:
-        raise InvariantViolation(f"group {group}: the stored hard state goes back from {former} to {state}")
-    if checks_votes and state.term == former.term and former.vote not in (0, state.vote):
-        raise InvariantViolation(f"group {group}: a second vote in one term, {state} after {former}")
+    if state.term < previous.term or state.commit < previous.commit:
+        raise InvariantViolation(f"group {group}: the stored hard state goes back from {previous} to {state}")
+    if checks_votes and state.term == previous.term and previous.vote not in (0, state.vote):
+        raise InvariantViolation(f"group {group}: a second vote in one term, {state} after {previous}")
 
 
 class Disk:
@@ -277,7 +277,7 @@ class Disk:
             for finish in waiting:
                 finish()
 
-    def when_it_syncs(self, finish: Action) -> None:
+    def complete_sync(self, finish: Action) -> None:
         """Calls ``finish`` to complete a sync, either now or when syncs no longer stall."""
         if self._stalled:
             self._waiting.append(finish)
@@ -286,33 +286,33 @@ class Disk:
 
     def write(self, batch: SimBatch) -> None:
         """Makes the batch visible. A crash may lose it until it is synced."""
-        batch.carry_out(self.live, checks_votes=self._checks_votes)
-        batch.carry_out_rows(self.live)
+        batch.apply_to(self.live, checks_votes=self._checks_votes)
+        batch.apply_rows_to(self.live)
         self.pending.append(batch)
         self.written += 1
 
     def sync(self, mark: int) -> None:
         """Makes the first ``mark`` batches ever written durable."""
         count = mark - (self.written - len(self.pending))
-        self._keep(max(count, 0))
+        self._make_durable(max(count, 0))
 
     def crash(self, random: Random) -> tuple[int, int]:
         """Loses some of the last unsynced batches, perhaps all or none. Returns how many survived, and how
         many were unsynced."""
         count = len(self.pending)
         kept = random.choice((0, count, random.randint(0, count)))
-        self._keep(kept)
+        self._make_durable(kept)
         self.pending.clear()
         self._waiting.clear()
         for batch in self._rows_behind:
-            batch.carry_out_rows(self.durable)
+            batch.apply_rows_to(self.durable)
         self._rows_behind.clear()
         self.live = self.durable.copy()
         return kept, count
 
-    def _keep(self, count: int) -> None:
+    def _make_durable(self, count: int) -> None:
         for batch in self.pending[:count]:
-            batch.carry_out(self.durable, checks_votes=self._checks_votes)
+            batch.apply_to(self.durable, checks_votes=self._checks_votes)
             if batch.changes_rows:
                 self._rows_behind.append(batch)
         del self.pending[:count]
@@ -363,7 +363,7 @@ class SimStore:
             self._wrote(batch)
         return True
 
-    def synced(self, round_number: int) -> None:
+    def on_synced(self, round_number: int) -> None:
         if round_number > self._disk.durable.last_round:
             raise InvariantViolation(f"round {round_number} is called synced, which the disk has not kept")
 
@@ -408,9 +408,9 @@ class SimSyncer:
         "_failed",
         "_heap",
         "_random",
+        "_requested_round",
         "_running",
         "_stopped",
-        "_wanted",
         "delay_ms",
     )
 
@@ -430,7 +430,7 @@ class SimSyncer:
         self._done = done
         self._failed = failed
         self.delay_ms = delay_ms
-        self._wanted = 0
+        self._requested_round = 0
         self._running = False
         self._stopped = False
 
@@ -438,7 +438,7 @@ class SimSyncer:
         """Does nothing: there is no thread to start."""
 
     def request(self, round_number: int) -> None:
-        self._wanted = max(self._wanted, round_number)
+        self._requested_round = max(self._requested_round, round_number)
         if not self._running:
             self._begin()
 
@@ -448,12 +448,14 @@ class SimSyncer:
 
     def _begin(self) -> None:
         self._running = True
-        wanted, mark = self._wanted, self._disk.written
-        self._heap.after(self._random.randint(*self.delay_ms), lambda: self._ready(wanted, mark))
+        round_number, mark = self._requested_round, self._disk.written
+        self._heap.after(
+            self._random.randint(*self.delay_ms), lambda: self._on_delay_elapsed(round_number, mark)
+        )
 
-    def _ready(self, round_number: int, mark: int) -> None:
+    def _on_delay_elapsed(self, round_number: int, mark: int) -> None:
         if not self._stopped:
-            self._disk.when_it_syncs(lambda: self._finish(round_number, mark))
+            self._disk.complete_sync(lambda: self._finish(round_number, mark))
 
     def _finish(self, round_number: int, mark: int) -> None:
         if self._stopped:
@@ -464,6 +466,6 @@ class SimSyncer:
             return
         self._disk.sync(mark)
         self._running = False
-        if self._wanted > round_number:
+        if self._requested_round > round_number:
             self._begin()
         self._done(round_number)

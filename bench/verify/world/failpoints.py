@@ -33,11 +33,11 @@ class Died(BaseException):
 class Failpoints:
     """The armed failpoints of all nodes, and how often each killed a process."""
 
-    __slots__ = ("_armed", "struck")
+    __slots__ = ("_armed", "kill_counts")
 
     def __init__(self) -> None:
         self._armed: dict[NodeId, tuple[str, int]] = {}
-        self.struck: Counter[str] = Counter()
+        self.kill_counts: Counter[str] = Counter()
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:
         """Kills the node when it passes the point for the ``hits``-th time. Replaces the previous
@@ -48,7 +48,7 @@ class Failpoints:
         """Undoes :meth:`arm`."""
         self._armed.pop(node, None)
 
-    def passes(self, node: NodeId, point: str) -> None:
+    def reach_point(self, node: NodeId, point: str) -> None:
         """Called when the node reaches the point. Raises Died if it dies there."""
         armed = self._armed.get(node)
         if armed is None or armed[0] != point:
@@ -57,5 +57,5 @@ class Failpoints:
             self._armed[node] = point, armed[1] - 1
             return
         del self._armed[node]
-        self.struck[point] += 1
+        self.kill_counts[point] += 1
         raise Died(point)

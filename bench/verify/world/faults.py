@@ -80,59 +80,59 @@ class Kind:
 # --- Parameters ---------------------------------------------------------------------------------------
 
 
-def _minority(random: Random, nodes: Nodes) -> list[NodeId]:
+def _pick_minority(random: Random, nodes: Nodes) -> list[NodeId]:
     return sorted(random.sample(nodes, random.randint(1, max(1, (len(nodes) - 1) // 2))))
 
 
-def one_node(random: Random, nodes: Nodes) -> Details:
+def draw_node(random: Random, nodes: Nodes) -> Details:
     """Draws a node."""
     return {"node": random.choice(nodes)}
 
 
-def _nodes(random: Random, nodes: Nodes) -> Details:
-    return {"nodes": _minority(random, nodes)}
+def _draw_minority(random: Random, nodes: Nodes) -> Details:
+    return {"nodes": _pick_minority(random, nodes)}
 
 
-def _both_ways(one: Nodes, other: Nodes) -> list[tuple[NodeId, NodeId]]:
-    return [pair for a in one for b in other for pair in ((a, b), (b, a))]
+def _both_ways(side: Nodes, other_side: Nodes) -> list[tuple[NodeId, NodeId]]:
+    return [pair for a in side for b in other_side for pair in ((a, b), (b, a))]
 
 
-def _isolation(random: Random, nodes: Nodes) -> Details:
+def _draw_isolation(random: Random, nodes: Nodes) -> Details:
     node = random.choice(nodes)
     return {"pairs": _both_ways([node], [other for other in nodes if other != node])}
 
 
-def _halves(random: Random, nodes: Nodes) -> Details:
-    side = _minority(random, nodes)
+def _draw_split(random: Random, nodes: Nodes) -> Details:
+    side = _pick_minority(random, nodes)
     return {"pairs": _both_ways(side, [node for node in nodes if node not in side])}
 
 
-def _direction(random: Random, nodes: Nodes) -> Details:
-    one, other = random.sample(nodes, 2)
-    return {"pairs": [(one, other)]}
+def _draw_direction(random: Random, nodes: Nodes) -> Details:
+    sender, receiver = random.sample(nodes, 2)
+    return {"pairs": [(sender, receiver)]}
 
 
-def _deafness(random: Random, nodes: Nodes) -> Details:
+def _draw_deafness(random: Random, nodes: Nodes) -> Details:
     """Draws the links to cut so that one node receives nothing, or the others receive nothing from it."""
     node, hears = random.choice(nodes), random.random() < 0.5
     others = [other for other in nodes if other != node]
     return {"pairs": [(node, other) if hears else (other, node) for other in others]}
 
 
-def _bridge(random: Random, nodes: Nodes) -> Details:
+def _draw_bridge(random: Random, nodes: Nodes) -> Details:
     """Draws the links to cut so that only one node connects two sides."""
     order = random.sample(nodes, len(nodes))
     half = (len(nodes) - 1) // 2
     return {"pairs": _both_ways(order[:half], order[half + 1 :])}
 
 
-def _ring(random: Random, nodes: Nodes) -> Details:
+def _draw_ring(random: Random, nodes: Nodes) -> Details:
     """Draws the links to cut so that only neighbours in a ring stay connected. Each node then reaches a
     majority, and no two nodes the same one. With three nodes, one direction round the ring is cut."""
     order = random.sample(nodes, len(nodes))
     count = len(order)
     if count == 3:
-        return {"pairs": [(order[at], order[(at + 1) % 3]) for at in range(3)]}
+        return {"pairs": [(order[index], order[(index + 1) % 3]) for index in range(3)]}
     return {
         "pairs": [
             (order[a], order[b])
@@ -143,16 +143,16 @@ def _ring(random: Random, nodes: Nodes) -> Details:
     }
 
 
-def _flapping(random: Random, nodes: Nodes) -> Details:
-    shape = random.choice((_isolation, _halves, _direction, _bridge))
+def _draw_flapping(random: Random, nodes: Nodes) -> Details:
+    shape = random.choice((_draw_isolation, _draw_split, _draw_direction, _draw_bridge))
     return {"pairs": shape(random, nodes)["pairs"], "gap_ms": random.choice((15, 60, 250, 700))}
 
 
-def _clog(random: Random, nodes: Nodes) -> Details:
-    return random.choice((_direction, _direction, _isolation, _deafness))(random, nodes)
+def _draw_clog(random: Random, nodes: Nodes) -> Details:
+    return random.choice((_draw_direction, _draw_direction, _draw_isolation, _draw_deafness))(random, nodes)
 
 
-def _weather(random: Random, nodes: Nodes) -> Details:
+def _draw_weather(random: Random, nodes: Nodes) -> Details:
     return {
         "delay_ms": random.choice((3, 20, 200)),
         "drop": random.choice((0, 10, 100, 300)),
@@ -162,49 +162,49 @@ def _weather(random: Random, nodes: Nodes) -> Details:
     }
 
 
-def _slowness(random: Random, nodes: Nodes) -> Details:
+def _draw_slow_sync(random: Random, nodes: Nodes) -> Details:
     return {"node": random.choice(nodes), "slow_ms": random.choice((20, 150, 500))}
 
 
-def _buffers(random: Random, nodes: Nodes) -> Details:
+def _draw_hung_disk(random: Random, nodes: Nodes) -> Details:
     return {"node": random.choice(nodes), "buffered": random.choice((0, 20, 1000))}
 
 
-def _rate(random: Random, nodes: Nodes) -> Details:
+def _draw_clock_rate(random: Random, nodes: Nodes) -> Details:
     drift = random.randint(-CLOCK_DRIFT_PPM_MAX, CLOCK_DRIFT_PPM_MAX)
     return {"node": random.choice(nodes), "rate_ppm": PPM + drift}
 
 
-def _jump(random: Random, nodes: Nodes) -> Details:
+def _draw_clock_jump(random: Random, nodes: Nodes) -> Details:
     return {"node": random.choice(nodes), "jump_ms": random.choice((200, 3000, 60_000))}
 
 
-def _failpoint(random: Random, nodes: Nodes) -> Details:
+def _draw_failpoint(random: Random, nodes: Nodes) -> Details:
     point = random.choice(sorted(POINTS))
     return {"node": random.choice(nodes), "point": point, "hits": random.choice((1, 1, 2, 5, 20))}
 
 
-def _transfer(random: Random, nodes: Nodes) -> Details:
+def _draw_transfer(random: Random, nodes: Nodes) -> Details:
     return {"pick": random.randrange(1000), "to": random.choice(nodes)}
 
 
-def _storm(random: Random, nodes: Nodes) -> Details:
+def _draw_transfer_storm(random: Random, nodes: Nodes) -> Details:
     order = [random.choice(nodes) for _ in range(7)]
     return {"pick": random.randrange(1000), "to": order, "gap_ms": random.choice((5, 40, 200))}
 
 
-def _client(random: Random, nodes: Nodes) -> Details:
+def _draw_client_fault(random: Random, nodes: Nodes) -> Details:
     how = random.choice(("pause", "pause", "drop", "disconnect", "isolate", "die"))
     lengths = {"pause": (200, 1500, 8000), "isolate": (500, 3000, 9000), "die": (10, 300, 1000)}
     length = random.choice(lengths.get(how, (0,)))
     return {"pick": random.randrange(1000), "how": how, "length_ms": length}
 
 
-def _burst(random: Random, nodes: Nodes) -> Details:
+def _draw_burst(random: Random, nodes: Nodes) -> Details:
     return {"clients": random.choice((2, 5, 12)), "length_ms": random.choice((100, 300, 1000))}
 
 
-def one_pick(random: Random, nodes: Nodes) -> Details:
+def draw_pick(random: Random, nodes: Nodes) -> Details:
     """Draws a number that later selects the fault's victim, because the candidates are known only when the
     fault begins."""
     return {"pick": random.randrange(1000)}
@@ -226,56 +226,56 @@ def _crash_one(target: Target, details: Details) -> Course:
     return _crash(target, {"nodes": [details["node"]]})
 
 
-def _pairs(details: Details) -> Pairs:
+def _get_pairs(details: Details) -> Pairs:
     return [(one, other) for one, other in details["pairs"]]
 
 
-def _shown(pairs: Pairs) -> str:
+def _format_pairs(pairs: Pairs) -> str:
     return " ".join(f"{one}>{other}" for one, other in pairs)
 
 
 def _cut(target: Target, details: Details) -> Course:
-    pairs = _pairs(details)
-    target.say(f"cut {_shown(pairs)}")
+    pairs = _get_pairs(details)
+    target.trace_fault(f"cut {_format_pairs(pairs)}")
     target.block(pairs)
     yield None
-    target.say(f"open {_shown(pairs)}")
+    target.trace_fault(f"open {_format_pairs(pairs)}")
     target.unblock(pairs)
 
 
-def _stop_up(target: Target, details: Details) -> Course:
-    pairs = _pairs(details)
-    target.say(f"clog {_shown(pairs)}")
+def _clog_links(target: Target, details: Details) -> Course:
+    pairs = _get_pairs(details)
+    target.trace_fault(f"clog {_format_pairs(pairs)}")
     target.clog(pairs)
     yield None
-    target.say(f"all arrives {_shown(pairs)}")
+    target.trace_fault(f"all arrives {_format_pairs(pairs)}")
     target.unblock(pairs)
 
 
 def _flap(target: Target, details: Details) -> Course:
-    goes_on = True
-    while goes_on:
+    is_active = True
+    while is_active:
         cut = _cut(target, details)
         next(cut)
-        goes_on = yield details["gap_ms"]
+        is_active = yield details["gap_ms"]
         next(cut, None)
-        if goes_on:
-            goes_on = yield details["gap_ms"]
+        if is_active:
+            is_active = yield details["gap_ms"]
 
 
-def _worsen(target: Target, details: Details) -> Course:
-    rest = {key: value for key, value in details.items() if key != "delay_ms"}
-    weather = Weather(delay_ms=(1, details["delay_ms"]), **rest)
-    target.say(f"weather {weather}")
+def _degrade_network(target: Target, details: Details) -> Course:
+    chances = {key: value for key, value in details.items() if key != "delay_ms"}
+    weather = Weather(delay_ms=(1, details["delay_ms"]), **chances)
+    target.trace_fault(f"weather {weather}")
     target.set_weather(weather)
     yield None
-    target.say("weather clears")
+    target.trace_fault("weather clears")
     target.set_weather(Weather())
 
 
 def _slow_sync(target: Target, details: Details) -> Course:
     node, slow_ms = details["node"], details["slow_ms"]
-    target.say(f"node {node} syncs in up to {slow_ms} ms")
+    target.trace_fault(f"node {node} syncs in up to {slow_ms} ms")
     target.set_sync_delay(node, (slow_ms // 4, slow_ms))
     yield None
     target.set_sync_delay(node, QUICK_SYNC_MS)
@@ -283,40 +283,40 @@ def _slow_sync(target: Target, details: Details) -> Course:
 
 def _stall_sync(target: Target, details: Details) -> Course:
     node = details["node"]
-    target.say(f"node {node}'s syncs stall")
+    target.trace_fault(f"node {node}'s syncs stall")
     target.disks[node].set_stalled(True)
     yield None
-    target.say(f"node {node}'s syncs go on")
+    target.trace_fault(f"node {node}'s syncs go on")
     target.disks[node].set_stalled(False)
 
 
 def _hang(target: Target, details: Details) -> Course:
     node = details["node"]
-    target.say(f"node {node}'s disk hangs")
+    target.trace_fault(f"node {node}'s disk hangs")
     disk = target.disks[node]
     full_at = disk.written + details["buffered"]
-    goes_on = True
-    while goes_on:  # The end of another fault may have repaired the disk.
+    is_active = True
+    while is_active:  # The end of another fault may have repaired the disk.
         disk.set_stalled(True)
         disk.refusing = disk.written >= full_at
-        goes_on = yield 100
-    target.say(f"node {node}'s disk returns")
+        is_active = yield 100
+    target.trace_fault(f"node {node}'s disk returns")
     disk.refusing = False
     disk.set_stalled(False)
 
 
 def _refuse(target: Target, details: Details) -> Course:
     node = details["node"]
-    target.say(f"node {node} refuses writes")
+    target.trace_fault(f"node {node} refuses writes")
     target.disks[node].refusing = True
     yield None
-    target.say(f"node {node} takes writes again")
+    target.trace_fault(f"node {node} takes writes again")
     target.disks[node].refusing = False
 
 
 def _sync_failure(target: Target, details: Details) -> Course:
     node = details["node"]
-    target.say(f"node {node}'s next sync fails")
+    target.trace_fault(f"node {node}'s next sync fails")
     target.disks[node].sync_fails = True
     yield None
     target.ensure_up(node)
@@ -325,20 +325,20 @@ def _sync_failure(target: Target, details: Details) -> Course:
 def _damage(target: Target, details: Details) -> Course:
     """Damages a node's disk, so that the node refuses to start until the disk is repaired."""
     node = details["node"]
-    target.say(f"node {node}'s disk is damaged")
+    target.trace_fault(f"node {node}'s disk is damaged")
     target.set_damaged(node, True)
     if target.is_up(node):
         target.crash(node)
     target.restart(node)
     yield None
-    target.say(f"node {node}'s disk is put right")
+    target.trace_fault(f"node {node}'s disk is put right")
     target.set_damaged(node, False)
     target.ensure_up(node)
 
 
 def _drift(target: Target, details: Details) -> Course:
     node, rate_ppm = details["node"], details["rate_ppm"]
-    target.say(f"node {node}'s clock runs at {rate_ppm} ppm")
+    target.trace_fault(f"node {node}'s clock runs at {rate_ppm} ppm")
     target.clocks[node].set_rate(rate_ppm)
     yield None
     target.clocks[node].set_rate(PPM)
@@ -346,7 +346,7 @@ def _drift(target: Target, details: Details) -> Course:
 
 def _jump_once(target: Target, details: Details) -> Course:
     node, jump_ms = details["node"], details["jump_ms"]
-    target.say(f"node {node}'s clock jumps by {jump_ms} ms")
+    target.trace_fault(f"node {node}'s clock jumps by {jump_ms} ms")
     target.clocks[node].jump(jump_ms)
     target.jumped_ms[node] += jump_ms
     yield from ()
@@ -356,37 +356,37 @@ def _freeze(target: Target, details: Details) -> Course:
     node = details["node"]
     if node in target.frozen or not target.is_up(node):
         return
-    target.say(f"node {node} stands still")
+    target.trace_fault(f"node {node} stands still")
     pairs = _both_ways([node], [other for other in target.nodes if other != node])
     target.set_frozen(node, True)
     target.block(pairs)
     yield None
-    target.say(f"node {node} goes on")
+    target.trace_fault(f"node {node} goes on")
     target.unblock(pairs)
     target.set_frozen(node, False)
 
 
-def _die_there(target: Target, details: Details) -> Course:
+def _die_at_failpoint(target: Target, details: Details) -> Course:
     node = details["node"]
-    target.say(f"node {node} will die at {details['point']}, time {details['hits']}")
+    target.trace_fault(f"node {node} will die at {details['point']}, time {details['hits']}")
     target.failpoints.arm(node, details["point"], details["hits"])
     yield None
     target.failpoints.disarm(node)
     target.ensure_up(node)
 
 
-def _hand_over(target: Target, details: Details) -> Course:
+def _transfer_once(target: Target, details: Details) -> Course:
     target.transfer(details["pick"], details["to"])
     yield from ()
 
 
-def _hand_over_again(target: Target, details: Details) -> Course:
-    at, to = details["pick"], details["to"]
-    goes_on = True
-    while goes_on:
-        target.transfer(at, to[at % len(to)])
-        at += 1
-        goes_on = yield details["gap_ms"]
+def _transfer_repeatedly(target: Target, details: Details) -> Course:
+    pick, successors = details["pick"], details["to"]
+    is_active = True
+    while is_active:
+        target.transfer(pick, successors[pick % len(successors)])
+        pick += 1
+        is_active = yield details["gap_ms"]
 
 
 def _depose(target: Target, details: Details) -> Course:
@@ -398,7 +398,7 @@ def _depose(target: Target, details: Details) -> Course:
     yield from _cut(target, {"pairs": pairs})
 
 
-def _disturb(target: Target, details: Details) -> Course:
+def _disturb_client(target: Target, details: Details) -> Course:
     target.disturb_client(details)
     yield from ()
 
@@ -408,14 +408,14 @@ def _overload(target: Target, details: Details) -> Course:
     yield from ()
 
 
-def _change(kind: str) -> Kind:
+def _make_change_kind(kind: str) -> Kind:
     """Returns the fault kind for a lasting change of the cluster, which healing does not undo."""
 
     def course(target: Target, details: Details) -> Course:
         target.change(kind, details["pick"])
         yield from ()
 
-    return Kind(one_pick, course, is_usual=False, in_bare=False)
+    return Kind(draw_pick, course, is_usual=False, in_bare=False)
 
 
 MOVES: Final = ("move", "new_group", "merge")
@@ -427,37 +427,37 @@ UPGRADE: Final = "upgrade"
 node."""
 HUNG_DISK: Final = "hung_disk"
 KINDS: Final[dict[str, Kind]] = {
-    "crash": Kind(one_node, _crash_one),
-    "crash_minority": Kind(_nodes, _crash),
+    "crash": Kind(draw_node, _crash_one),
+    "crash_minority": Kind(_draw_minority, _crash),
     "crash_all": Kind(lambda random, nodes: {}, _crash),
-    "isolate": Kind(_isolation, _cut),
-    "split": Kind(_halves, _cut),
-    "one_way": Kind(_direction, _cut),
-    "deaf": Kind(_deafness, _cut),
-    "bridge": Kind(_bridge, _cut),
-    "ring": Kind(_ring, _cut),
-    "flap": Kind(_flapping, _flap),
-    "clog": Kind(_clog, _stop_up),
-    "weather": Kind(_weather, _worsen),
-    "slow_sync": Kind(_slowness, _slow_sync),
-    "stall_sync": Kind(one_node, _stall_sync),
-    "refuse": Kind(one_node, _refuse),
-    "full_disk": Kind(one_node, _refuse, times=5),
-    HUNG_DISK: Kind(_buffers, _hang, is_usual=False, in_bare=False),
-    "sync_failure": Kind(one_node, _sync_failure),
-    "damage": Kind(one_node, _damage, in_bare=False, times=2),
-    "clock": Kind(_rate, _drift),
-    "clock_jump": Kind(_jump, _jump_once, is_usual=False),
-    "freeze": Kind(one_node, _freeze),
-    "sleep": Kind(one_node, _freeze, times=10),
-    "failpoint": Kind(_failpoint, _die_there, in_bare=False, times=3),
-    "transfer": Kind(_transfer, _hand_over, is_usual=False),
-    "transfer_storm": Kind(_storm, _hand_over_again),
-    "depose": Kind(_transfer, _depose),
-    "client": Kind(_client, _disturb, in_bare=False),
-    "burst": Kind(_burst, _overload, in_bare=False),
-    **{kind: _change(kind) for kind in (*CHANGES, UPGRADE)},
+    "isolate": Kind(_draw_isolation, _cut),
+    "split": Kind(_draw_split, _cut),
+    "one_way": Kind(_draw_direction, _cut),
+    "deaf": Kind(_draw_deafness, _cut),
+    "bridge": Kind(_draw_bridge, _cut),
+    "ring": Kind(_draw_ring, _cut),
+    "flap": Kind(_draw_flapping, _flap),
+    "clog": Kind(_draw_clog, _clog_links),
+    "weather": Kind(_draw_weather, _degrade_network),
+    "slow_sync": Kind(_draw_slow_sync, _slow_sync),
+    "stall_sync": Kind(draw_node, _stall_sync),
+    "refuse": Kind(draw_node, _refuse),
+    "full_disk": Kind(draw_node, _refuse, times=5),
+    HUNG_DISK: Kind(_draw_hung_disk, _hang, is_usual=False, in_bare=False),
+    "sync_failure": Kind(draw_node, _sync_failure),
+    "damage": Kind(draw_node, _damage, in_bare=False, times=2),
+    "clock": Kind(_draw_clock_rate, _drift),
+    "clock_jump": Kind(_draw_clock_jump, _jump_once, is_usual=False),
+    "freeze": Kind(draw_node, _freeze),
+    "sleep": Kind(draw_node, _freeze, times=10),
+    "failpoint": Kind(_draw_failpoint, _die_at_failpoint, in_bare=False, times=3),
+    "transfer": Kind(_draw_transfer, _transfer_once, is_usual=False),
+    "transfer_storm": Kind(_draw_transfer_storm, _transfer_repeatedly),
+    "depose": Kind(_draw_transfer, _depose),
+    "client": Kind(_draw_client_fault, _disturb_client, in_bare=False),
+    "burst": Kind(_draw_burst, _overload, in_bare=False),
+    **{kind: _make_change_kind(kind) for kind in (*CHANGES, UPGRADE)},
 }
 """All kinds of faults, by name. ``clock_jump`` breaks the assumptions of leases, so it is drawn only for
 workloads that use none."""
-USUAL: Final = tuple(name for name, kind in KINDS.items() if kind.is_usual)
+DEFAULT_KINDS: Final = tuple(name for name, kind in KINDS.items() if kind.is_usual)

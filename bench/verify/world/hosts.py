@@ -47,8 +47,8 @@ class Hosts(Target, Generic[S, P]):
         )
         self.events: Final[Counter[str]] = Counter()
         """How often notable things have happened, for the summary of many runs."""
-        self.started: Callable[[NodeId], None] = lambda node: None
-        self.stopped: Callable[[NodeId], None] = lambda node: None
+        self.on_started: Callable[[NodeId], None] = lambda node: None
+        self.on_stopped: Callable[[NodeId], None] = lambda node: None
 
     def add(self, node: NodeId, *, start_ms: int) -> None:
         """Adds a host with an empty disk."""
@@ -61,7 +61,7 @@ class Hosts(Target, Generic[S, P]):
     def crash(self, node: NodeId) -> None:
         self.up.pop(node).stop()
         self.network.detach(node)
-        kept, count = self.disks[node].crash(self._losses)
+        kept, count = self.disks[node].crash(self._crash_random)
         self.trace(f"n{node}", f"crashes, {kept} of {count} unsynced batches survive")
 
     def block(self, pairs: Pairs) -> None:

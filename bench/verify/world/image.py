@@ -20,7 +20,7 @@ from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredRepli
 _SUM_MASK: Final = (1 << 64) - 1
 
 
-def row_sum(key: bytes, value: bytes) -> int:
+def hash_row(key: bytes, value: bytes) -> int:
     """Returns a row's contribution to its group's state hash, which is the sum over all rows modulo 2**64."""
     return xxh3_64_intdigest(b"%b\0%b" % (key, value))
 
@@ -56,15 +56,15 @@ class Rows:
 
     def set(self, key: bytes, value: bytes | None) -> None:
         """Sets the row, or removes it if ``value`` is None."""
-        former = self.rows.get(key)
+        old_value = self.rows.get(key)
         total = self.sum
-        if former is not None:
-            total -= row_sum(key, former)
-            self.size -= len(key) + len(former)
+        if old_value is not None:
+            total -= hash_row(key, old_value)
+            self.size -= len(key) + len(old_value)
         if value is None:
             self.rows.pop(key, None)
         else:
-            total += row_sum(key, value)
+            total += hash_row(key, value)
             self.size += len(key) + len(value)
             self.rows[key] = value
         self.sum = total & _SUM_MASK
@@ -77,7 +77,7 @@ class Rows:
         else:  # A new replica has thousands of rows: sort them once.
             new = {key: value for key, value in rows.items() if value is not None}
             self.rows.update(new)
-            self.sum = sum(starmap(row_sum, new.items())) & _SUM_MASK
+            self.sum = sum(starmap(hash_row, new.items())) & _SUM_MASK
             self.size = sum(map(len, new)) + sum(map(len, new.values()))
 
     def drop(self, first: bytes, last: bytes) -> None:
@@ -126,19 +126,19 @@ class Log:
 
     def entry(self, index: Index) -> Entry:
         """A stored entry."""
-        return self.stored[self._at(index)]
+        return self.stored[self._offset_of(index)]
 
     def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
         """Entries from ``low`` up to, not including, ``high_exclusive``: at most ``bytes_max``, but at least
         one."""
-        found: list[Entry] = []
+        batch: list[Entry] = []
         size = 0
-        for entry in self.stored[self._at(low) : high_exclusive - self.base - 1]:
+        for entry in self.stored[self._offset_of(low) : high_exclusive - self.base - 1]:
             size += len(entry.data)
-            if found and size > bytes_max:
+            if batch and size > bytes_max:
                 break
-            found.append(entry)
-        return found
+            batch.append(entry)
+        return batch
 
     def append(self, entries: Sequence[Entry], last_stored: Index) -> None:
         """Stores ``entries``, replacing everything from the first one's index on."""
@@ -171,7 +171,7 @@ class Log:
         """An independent copy."""
         return Log(self.stored, self.base, self.base_term)
 
-    def _at(self, index: Index) -> int:
+    def _offset_of(self, index: Index) -> int:
         if not self.base < index <= self.last_index():
             raise InvariantViolation(
                 f"reads entry {index} of a log that holds {self.base + 1} to {self.last_index()}"

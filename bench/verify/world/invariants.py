@@ -46,7 +46,7 @@ _WITHOUT_PROMISE: Final = (
     MessageKind.SUSPECT,
     MessageKind.SUSPECT_REPLY,
 )
-_EITHER: Final = -1
+_UNKNOWN_DIGEST: Final = -1
 """A placeholder digest that matches any entry. It is used for an entry that was compacted before it was known
 whether a no-op had replaced it."""
 
@@ -59,10 +59,10 @@ class _Committed(NamedTuple):
     known_in: Term
 
 
-class _Seen:
+class _ObservedState:
     """The last observed state of one boot of a replica."""
 
-    __slots__ = ("applied", "commit", "led", "term", "verified")
+    __slots__ = ("applied", "commit", "led_term", "term", "verified")
 
     def __init__(self) -> None:
         self.term = Term(0)
@@ -70,18 +70,18 @@ class _Seen:
         self.applied = Index(0)
         self.verified = Index(0)
         """The index up to which its committed entries were compared with the ledger."""
-        self.led = Term(0)
+        self.led_term = Term(0)
         """The last term in which the replica was checked as leader."""
 
 
 class GroupChecks:
     """The checks of one group, over all replicas and boots."""
 
-    def __init__(self, group: GroupId, disks: Collection[Disk], founders: Membership) -> None:
+    def __init__(self, group: GroupId, disks: Collection[Disk], initial_members: Membership) -> None:
         self.group = group
         self._disks = disks
         """The disks of all nodes that may have a voter."""
-        self.memberships: list[tuple[Index, Membership]] = [(Index(0), founders)]
+        self.memberships: list[tuple[Index, Membership]] = [(Index(0), initial_members)]
         """The committed memberships in order, each with the index of its entry."""
         self._changes: dict[tuple[Index, Term], Membership] = {}
         """By index and term: the memberships of all written entries."""
@@ -92,29 +92,29 @@ class GroupChecks:
         """By index and term: the digest of the data, and the term of the preceding entry."""
         self._no_ops: set[tuple[Index, Term]] = set()
         self._votes: dict[tuple[ReplicaId, Term], ReplicaId] = {}
-        self._seen: dict[ReplicaId, _Seen] = {}
-        self._sums: dict[Index, int] = {}
+        self._seen: dict[ReplicaId, _ObservedState] = {}
+        self._state_hashes: dict[Index, int] = {}
 
-    def started(self, replica: ReplicaId) -> None:
+    def on_started(self, replica: ReplicaId) -> None:
         """Forgets the previous boot of a replica that starts from its disk."""
-        self._seen[replica] = _Seen()
+        self._seen[replica] = _ObservedState()
 
-    def wrote(self, log: Log, entries: Sequence[Entry]) -> None:
+    def check_written(self, log: Log, entries: Sequence[Entry]) -> None:
         """Checks entries that were just written at the end of ``log``."""
-        before = log.term(Index(entries[0].index - 1))
+        previous_term = log.term(Index(entries[0].index - 1))
         for entry in entries:
-            found = (_digest(entry), before)
+            fingerprint = (_digest(entry), previous_term)
             if entry.kind == EntryKind.NO_OP:
                 self._no_ops.add((entry.index, entry.term))
-            elif self._entries.setdefault((entry.index, entry.term), found) != found:
+            elif self._entries.setdefault((entry.index, entry.term), fingerprint) != fingerprint:
                 self.fail(f"log matching: two different entries {entry!r}, or one behind different ones")
-            if entry.term < before:
-                self.fail(f"entry {entry!r} follows one of the later term {before}")
+            if entry.term < previous_term:
+                self.fail(f"entry {entry!r} follows one of the later term {previous_term}")
             if entry.kind == EntryKind.MEMBERSHIP:
                 self._changes[entry.index, entry.term] = decode_membership(entry.data)
-            before = entry.term
+            previous_term = entry.term
 
-    def observed(self, replica: Ordering, log: Log, *, settled: bool) -> None:
+    def check_replica(self, replica: Ordering, log: Log, *, settled: bool) -> None:
         """Checks a replica after a step. ``settled``: no write is refused, so that its log on disk is
         complete."""
         seen = self._seen[replica.id]
@@ -145,120 +145,124 @@ class GroupChecks:
         if state is None or state.term < term:
             self.fail(f"replica {sender} speaks in term {term}, its disk would keep {state}")
         if kind in (MessageKind.VOTE, MessageKind.VIEW_REQUEST):
-            self._voted(sender, term, sender)
+            self._record_vote(sender, term, sender)
         elif kind in (MessageKind.VOTE_REPLY, MessageKind.VIEW_REPORT) and not message.reject:
-            self._voted(sender, term, message.receiver)
+            self._record_vote(sender, term, message.receiver)
             if kind == MessageKind.VOTE_REPLY and state.term == term and state.vote != message.receiver:
                 self.fail(f"replica {sender} votes for {message.receiver}, its disk would keep {state}")
         elif kind == MessageKind.APPEND_REPLY and not message.reject and state.term == term:
             # Only replies of the current term are checked. A reply of an earlier term, held back by a refused
             # write, describes a log that a later leader may have truncated since, like a reply delayed in the
             # network.
-            kept = durable.log(self.group)
-            if kept.last_index() < message.index:
-                self.fail(f"replica {sender} acknowledges {message.index}, keeps {kept.last_index()}")
+            durable_log = durable.log(self.group)
+            if durable_log.last_index() < message.index:
+                self.fail(f"replica {sender} acknowledges {message.index}, keeps {durable_log.last_index()}")
             log, index, written_state = live.log(self.group), message.index, live.hard_states.get(self.group)
             # By a later leader, but not yet durably.
-            is_cut = written_state is not None and written_state.term > term
-            if settled and not is_cut and log.last_index() >= index:
-                written = log.term(index) if index > log.base else self.ledger[index - 1].term
-                if not kept.holds(index, written):
-                    self.fail(f"replica {sender} acknowledges {written}/{message.index}, not yet kept")
+            may_be_truncated = written_state is not None and written_state.term > term
+            if settled and not may_be_truncated and log.last_index() >= index:
+                written_term = log.term(index) if index > log.base else self.ledger[index - 1].term
+                if not durable_log.holds(index, written_term):
+                    self.fail(f"replica {sender} acknowledges {written_term}/{message.index}, not yet kept")
 
-    def flushed(self, index: Index, total: int) -> None:
+    def check_state_hash(self, index: Index, state_hash: int) -> None:
         """Checks the hash of a replica's state as of ``index``."""
-        if self._sums.setdefault(index, total) != total:
+        if self._state_hashes.setdefault(index, state_hash) != state_hash:
             self.fail(f"two replicas differ in their state at applied index {index}")
 
     def fail(self, what: str) -> NoReturn:
         """Raises InvariantViolation with the group's id."""
         raise InvariantViolation(f"group {self.group}: {what}")
 
-    def _observe_leader(self, replica: Ordering, seen: _Seen, log: Log, settled: bool) -> None:
+    def _observe_leader(self, replica: Ordering, seen: _ObservedState, log: Log, settled: bool) -> None:
         term = replica.term
         if self.leaders.setdefault(term, replica.id) != replica.id:
             self.fail(f"two leaders in term {term}: {self.leaders[term]} and {replica.id}")
-        if not settled or seen.led == term:
+        if not settled or seen.led_term == term:
             return
-        seen.led = term
+        seen.led_term = term
         index = len(self.ledger)
         while index and self.ledger[index - 1].known_in >= term:
             index -= 1
         if index and not log.holds(Index(index), self.ledger[index - 1].term):
             self.fail(f"leader completeness: {replica.id} leads term {term} without committed entry {index}")
 
-    def _recall(self, log: Log, known_in: Term) -> None:
+    def _backfill_ledger(self, log: Log, known_in: Term) -> None:
         """Adds the entries that ``log`` has already compacted to the ledger, from the entries seen written.
         After a period of refused writes, one write can both show entries as committed and compact them."""
         term, missing = log.term(log.base), []
         for index in range(log.base, len(self.ledger), -1):
             is_unsure = (index, term) in self._no_ops
-            digest, before = (_EITHER, term) if is_unsure else self._entries[Index(index), term]
+            digest, previous_term = (
+                (_UNKNOWN_DIGEST, term) if is_unsure else self._entries[Index(index), term]
+            )
             missing.append(_Committed(term, digest, known_in))
-            term = before
-        for line in reversed(missing):
-            self._enter(line)
+            term = previous_term
+        for committed in reversed(missing):
+            self._add_to_ledger(committed)
 
-    def _enter(self, line: _Committed) -> None:
+    def _add_to_ledger(self, committed: _Committed) -> None:
         """Adds a committed entry to the ledger."""
-        self.ledger.append(line)
+        self.ledger.append(committed)
         index = Index(len(self.ledger))
-        following = self._changes.get((index, line.term))
-        if following is not None and line.digest == self._entries[index, line.term][0]:
-            before = self.memberships[-1][1]
-            if not quorums_overlap(before, following):
-                self.fail(f"a majority of {following} may have no voter of {before}")
-            self.memberships.append((index, following))
+        new_membership = self._changes.get((index, committed.term))
+        if new_membership is not None and committed.digest == self._entries[index, committed.term][0]:
+            old_membership = self.memberships[-1][1]
+            if not quorums_overlap(old_membership, new_membership):
+                self.fail(f"a majority of {new_membership} may have no voter of {old_membership}")
+            self.memberships.append((index, new_membership))
 
-    def _observe_commit(self, replica: Ordering, seen: _Seen, log: Log, applied: Index) -> None:
+    def _observe_commit(self, replica: Ordering, seen: _ObservedState, log: Log, applied: Index) -> None:
         """Adds the replica's newly committed entries to the ledger, or compares them with it. ``applied`` is
         the replica's applied index before this step, which determines the membership that it committed
         with."""
         if log.last_index() < replica.commit:
             self.fail(f"replica {replica.id} calls {replica.commit} committed, wrote {log.last_index()}")
         if log.base > len(self.ledger):
-            self._recall(log, replica.term)
+            self._backfill_ledger(log, replica.term)
         # Compacted entries were verified earlier, on this replica or on the one that sent the snapshot.
         for index in range(max(seen.verified, log.base) + 1, replica.commit + 1):
             entry = log.entry(Index(index))
             if index > len(self.ledger):
-                self._check_kept(entry, applied)
-                self._enter(_Committed(entry.term, _digest(entry), replica.term))
+                self._check_durable(entry, applied)
+                self._add_to_ledger(_Committed(entry.term, _digest(entry), replica.term))
             else:
-                line = self.ledger[index - 1]
-                if line.term != entry.term or line.digest not in (_digest(entry), _EITHER):
-                    self.fail(f"replica {replica.id} commits {entry!r}, {line.term}/{index} was committed")
+                committed = self.ledger[index - 1]
+                if committed.term != entry.term or committed.digest not in (_digest(entry), _UNKNOWN_DIGEST):
+                    self.fail(
+                        f"replica {replica.id} commits {entry!r}, {committed.term}/{index} was committed"
+                    )
         seen.verified = replica.commit
 
-    def _check_kept(self, entry: Entry, applied: Index) -> None:
+    def _check_durable(self, entry: Entry, applied: Index) -> None:
         """Checks that a committed entry is durable on a quorum of some membership that was in force at or
         after index ``applied``. Later memberships count, because other replicas may already have applied
         them."""
-        kept = {
+        holders = {
             disk.durable.replicas[self.group].identity.replica: True
             for disk in self._disks
-            if self.group in disk.durable.replicas and _keeps(disk.durable.log(self.group), entry)
+            if self.group in disk.durable.replicas and _has_entry(disk.durable.log(self.group), entry)
         }
         for index, membership in reversed(self.memberships):
-            if joint_vote(membership, kept) == Vote.WON:
+            if joint_vote(membership, holders) == Vote.WON:
                 return
             if index <= applied:
                 break
         if self._is_merged():
             return
         self.fail(
-            f"entry {entry!r} is called committed, {len(kept)} disks keep it: of replicas {sorted(kept)},"
+            f"entry {entry!r} is called committed, {len(holders)} disks keep it: of replicas {sorted(holders)},"
             f" the membership is {self.memberships[-1][1]}"
         )
 
     def _is_merged(self) -> bool:
         """Whether the group has given up all its slots, which shows in a member having been destroyed. Only
         such a group destroys current members, even one that has just acknowledged an entry."""
-        present = self.memberships[-1][1]
-        members = (*present.incoming, *present.outgoing)
+        membership = self.memberships[-1][1]
+        members = (*membership.incoming, *membership.outgoing)
         return any(disk.durable.tombstones.get(self.group) in members for disk in self._disks)
 
-    def _voted(self, replica: ReplicaId, term: Term, candidate: ReplicaId) -> None:
+    def _record_vote(self, replica: ReplicaId, term: Term, candidate: ReplicaId) -> None:
         if self._votes.setdefault((replica, term), candidate) != candidate:
             self.fail(f"replica {replica} votes twice in term {term}")
 
@@ -278,26 +282,28 @@ class SlotChecks:
         self._left_at: dict[int, int] = {}
         """By slot: the revision at which its last owner stopped serving it."""
 
-    def observed(self, group: GroupId, applied: Index, revision: int, served: Mapping[int, int]) -> None:
+    def check_slots(self, group: GroupId, applied: Index, revision: int, served: Mapping[int, int]) -> None:
         """Checks the slots that a replica serves as of ``applied``. Call it when they may have changed."""
         if applied < self._seen_at.get(group, Index(0)):
             return  # A lagging replica reports outdated ownership.
         self._seen_at[group] = applied
-        before = self._served.get(group, {})
-        if served == before:
+        served_before = self._served.get(group, {})
+        if served == served_before:
             return
         self._served[group] = dict(served)
-        for slot in before.keys() - served.keys():
+        for slot in served_before.keys() - served.keys():
             del self.owners[slot]
             self._left_at[slot] = revision
         for slot, epoch in served.items():
-            if before.get(slot) != epoch:
-                self._begins(group, slot, epoch, revision)
+            if served_before.get(slot) != epoch:
+                self._check_new_owner(group, slot, epoch, revision)
 
-    def _begins(self, group: GroupId, slot: int, epoch: int, revision: int) -> None:
-        other = self.owners.get(slot, group)
-        if other != group:
-            raise InvariantViolation(f"slot {slot} is served by groups {other} and {group}, epoch {epoch}")
+    def _check_new_owner(self, group: GroupId, slot: int, epoch: int, revision: int) -> None:
+        current_owner = self.owners.get(slot, group)
+        if current_owner != group:
+            raise InvariantViolation(
+                f"slot {slot} is served by groups {current_owner} and {group}, epoch {epoch}"
+            )
         last = self._epochs.get(slot, (0, group))
         if epoch < last[0] or (epoch == last[0] and group != last[1]):
             raise InvariantViolation(f"slot {slot} has epoch {epoch} in group {group} after {last}")
@@ -319,44 +325,46 @@ class SessionChecks:
         """By session: the highest applied index at which a replica had it."""
         self._seen_gone: dict[int, Index] = {}
         """By session: the lowest applied index at which a replica no longer had it."""
-        self._former: dict[ReplicaId, frozenset[int]] = {}
+        self._previous_sessions: dict[ReplicaId, frozenset[int]] = {}
 
-    def started(self, replica: ReplicaId) -> None:
+    def on_started(self, replica: ReplicaId) -> None:
         """Forgets the previous boot of a replica that starts from its disk."""
-        self._former.pop(replica, None)
+        self._previous_sessions.pop(replica, None)
 
-    def observed(self, replica: ReplicaId, applied: Index, alive: Iterable[int]) -> None:
+    def check_sessions(self, replica: ReplicaId, applied: Index, alive: Iterable[int]) -> None:
         """Checks the sessions of a replica that has applied up to ``applied``."""
-        now = frozenset(alive)
-        former = self._former.get(replica, frozenset())
-        if now == former:
+        current = frozenset(alive)
+        previous = self._previous_sessions.get(replica, frozenset())
+        if current == previous:
             return
-        self._former[replica] = now
-        for number in sorted(now):
+        self._previous_sessions[replica] = current
+        for number in sorted(current):
             self._seen_alive[number] = max(self._seen_alive.get(number, Index(0)), applied)
-            self._judge(number)
-        for number in sorted(former - now):
+            self._check_not_revived(number)
+        for number in sorted(previous - current):
             self._seen_gone[number] = min(self._seen_gone.get(number, applied), applied)
-            self._judge(number)
+            self._check_not_revived(number)
 
-    def _judge(self, number: int) -> None:
-        gone = self._seen_gone.get(number)
-        if gone is not None and self._seen_alive[number] >= gone:
-            raise InvariantViolation(f"group {self._group}: session {number} is back after its end at {gone}")
+    def _check_not_revived(self, number: int) -> None:
+        gone_at = self._seen_gone.get(number)
+        if gone_at is not None and self._seen_alive[number] >= gone_at:
+            raise InvariantViolation(
+                f"group {self._group}: session {number} is back after its end at {gone_at}"
+            )
 
 
-def quorums_overlap(one: Membership, other: Membership) -> bool:
+def quorums_overlap(first: Membership, second: Membership) -> bool:
     """Whether every majority of one membership has a voter in common with every majority of the other."""
-    voters = sorted({*one.incoming, *one.outgoing, *other.incoming, *other.outgoing})
+    voters = sorted({*first.incoming, *first.outgoing, *second.incoming, *second.outgoing})
     return not any(
-        joint_vote(one, dict.fromkeys(side, True)) == Vote.WON
-        and joint_vote(other, {voter: True for voter in voters if voter not in side}) == Vote.WON
+        joint_vote(first, dict.fromkeys(side, True)) == Vote.WON
+        and joint_vote(second, {voter: True for voter in voters if voter not in side}) == Vote.WON
         for size in range(1, len(voters))
         for side in combinations(voters, size)
     )
 
 
-def _keeps(log: Log, entry: Entry) -> bool:
+def _has_entry(log: Log, entry: Entry) -> bool:
     index = entry.index
     return log.holds(index, entry.term) and (index <= log.base or log.entry(index).kind == entry.kind)
 

@@ -11,8 +11,8 @@ from quorate.bench.verify.world.tasks import SimRuntime
 from quorate.primitives.errors import InvariantViolation, SessionLost
 from quorate.primitives.handles.holding import Held
 
-NAMES_A_HOLD: Final = 20
-AT_ONCE: Final = 100
+COUNTERS_PER_LOCK: Final = 20
+CALLS_PER_BATCH: Final = 100
 PAUSES_MS: Final = (0, 10, 100, 1000)
 """Possible pauses between two batches of calls. They vary so that slots move both while busy and while
 idle."""
@@ -36,36 +36,38 @@ class Keeper:
         """Acquires the locks, increments counters until ``is_over`` (each at least once), and releases the
         locks."""
         runtime, names = self._runtime, len(self._counts)
-        await runtime.together([partial(self._hold, at) for at in range(0, names, NAMES_A_HOLD)])
-        await runtime.together([partial(self._count, at) for at in range(names)])
+        await runtime.together(
+            [partial(self._acquire_lock, index) for index in range(0, names, COUNTERS_PER_LOCK)]
+        )
+        await runtime.together([partial(self._increment, index) for index in range(names)])
         while not is_over():
-            chosen = runtime.random.sample(range(names), min(names, AT_ONCE))
-            await runtime.together([partial(self._count, at) for at in chosen])
+            chosen = runtime.random.sample(range(names), min(names, CALLS_PER_BATCH))
+            await runtime.together([partial(self._increment, index) for index in chosen])
             await runtime.sleep_ms(runtime.random.choice(PAUSES_MS))
         await runtime.together([partial(self._release, held) for held in self._held])
 
-    async def _hold(self, at: int) -> None:
+    async def _acquire_lock(self, index: int) -> None:
         client = self._client
-        name = f"kept/{client.number}/{at}"
+        name = f"kept/{client.number}/{index}"
         try:
             self._held.append(await client.lock(name).acquire())
         except SessionLost:
             if self._is_calm:
                 raise
 
-    async def _count(self, at: int) -> None:
-        name = f"counted/{self._client.number}/{at}"
+    async def _increment(self, index: int) -> None:
+        name = f"counted/{self._client.number}/{index}"
         try:
             count = await self._client.counter(name).increment()
         except SessionLost:
             if self._is_calm:
                 raise
-            self._unknown[at] += 1
+            self._unknown[index] += 1
             return
-        if not 0 < count - self._counts[at] <= 1 + self._unknown[at]:
-            raise InvariantViolation(f"{name} went from {self._counts[at]} to {count}")
-        self._unknown[at] -= count - self._counts[at] - 1
-        self._counts[at] = count
+        if not 0 < count - self._counts[index] <= 1 + self._unknown[index]:
+            raise InvariantViolation(f"{name} went from {self._counts[index]} to {count}")
+        self._unknown[index] -= count - self._counts[index] - 1
+        self._counts[index] = count
 
     async def _release(self, held: Held) -> None:
         if not await held.release() and self._is_calm:

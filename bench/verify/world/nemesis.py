@@ -26,24 +26,24 @@ def draw_plan(
     nodes: Sequence[NodeId],
     kinds: Sequence[str],
     until_ms: int,
-    known: Mapping[str, Kind] = KINDS,
+    definitions: Mapping[str, Kind] = KINDS,
 ) -> Plan:
     """Draws faults that begin before ``until_ms``: often of a few of the ``kinds``, sometimes of all.
-    ``known`` maps each name to its kind."""
+    ``definitions`` maps each name to its kind."""
     if not kinds:
         return ()
     count = random.choice((1, 2, 3, len(kinds)))
-    pace = random.choice((100, 400, 1500))
-    last = random.choice((200, 800, 3000))
+    gap_ms = random.choice((100, 400, 1500))
+    typical_duration_ms = random.choice((200, 800, 3000))
     chosen = sorted(random.sample(sorted(kinds), min(count, len(kinds))))
     faults: list[Fault] = []
     at_ms = random.randint(*QUIET_MS)
     while at_ms < until_ms:
         name = random.choice(chosen)
-        kind = known[name]
-        last_ms = random.randint(last // 4, last * 2) * kind.times
-        faults.append(Fault(at_ms, name, last_ms, kind.draw(random, nodes)))
-        at_ms += random.randint(pace // 4, pace * 2)
+        kind = definitions[name]
+        duration_ms = random.randint(typical_duration_ms // 4, typical_duration_ms * 2) * kind.times
+        faults.append(Fault(at_ms, name, duration_ms, kind.draw(random, nodes)))
+        at_ms += random.randint(gap_ms // 4, gap_ms * 2)
     return tuple(faults)
 
 
@@ -58,7 +58,7 @@ class Nemesis:
         self.begun: Final[Counter[str]] = Counter()
         """How many faults of each kind have begun."""
         self._ended = False
-        self._open: dict[int, Course] = {}
+        self._active_faults: dict[int, Course] = {}
         """Faults that have begun and not ended, by their number in the plan."""
 
     def start(self) -> None:
@@ -70,9 +70,9 @@ class Nemesis:
         """Ends all active faults except those of the kind named by ``but``, starts no new ones, and restarts
         nodes that are down."""
         self._ended = True
-        for number in sorted(self._open):
+        for number in sorted(self._active_faults):
             if self.plan[number].kind != but:
-                self._go_on(number, False)
+                self._advance(number, False)
         for node in self._target.nodes:
             self._target.ensure_up(node)
 
@@ -86,21 +86,21 @@ class Nemesis:
             wait_ms = next(course)
         except StopIteration:
             return
-        self._open[number] = course
-        self._heap.after(fault.last_ms, lambda: self._go_on(number, False))
-        self._wait(number, wait_ms)
+        self._active_faults[number] = course
+        self._heap.after(fault.last_ms, lambda: self._advance(number, False))
+        self._schedule_step(number, wait_ms)
 
-    def _wait(self, number: int, wait_ms: int | None) -> None:
+    def _schedule_step(self, number: int, wait_ms: int | None) -> None:
         if wait_ms is not None:
-            self._heap.after(wait_ms, lambda: self._go_on(number, True))
+            self._heap.after(wait_ms, lambda: self._advance(number, True))
 
-    def _go_on(self, number: int, goes_on: bool) -> None:
-        course = self._open.get(number)
+    def _advance(self, number: int, is_active: bool) -> None:
+        course = self._active_faults.get(number)
         if course is None:
             return
         try:
-            wait_ms = course.send(goes_on)
+            wait_ms = course.send(is_active)
         except StopIteration:
-            del self._open[number]
+            del self._active_faults[number]
         else:
-            self._wait(number, wait_ms)
+            self._schedule_step(number, wait_ms)

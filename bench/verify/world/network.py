@@ -62,7 +62,7 @@ class Weather:
     """The chance that a frame breaks its connection."""
 
 
-class _Line(Generic[S]):
+class _Direction(Generic[S]):
     """One direction of a connection."""
 
     __slots__ = ("free_at_ms", "held")
@@ -79,7 +79,7 @@ class _Connection(Generic[S]):
 
     def __init__(self, low: Endpoint[S], high: Endpoint[S]) -> None:
         self.ends: Final = (low, high)
-        self.lines: Final[dict[NodeId, _Line[S]]] = {low.node: _Line(), high.node: _Line()}
+        self.lines: Final[dict[NodeId, _Direction[S]]] = {low.node: _Direction(), high.node: _Direction()}
         """The two directions of the connection, by sending node."""
         self.up: set[NodeId] = set()
         """Ends that consider the connection established."""
@@ -114,26 +114,26 @@ class Network(Generic[S]):
 
     def detach(self, node: NodeId) -> None:
         """Disconnects a node whose process has ended. Its peers notice sooner or later."""
-        gone = self._endpoints.pop(node)
-        for connection in [c for c in self._connections.values() if gone in c.ends]:
+        endpoint = self._endpoints.pop(node)
+        for connection in [c for c in self._connections.values() if endpoint in c.ends]:
             connection.up.discard(node)
             self._break(connection, "its end died", far=(1, 1500))
 
     def send(self, sender: Endpoint[S], to: NodeId, sections: Sequence[S]) -> bool:
         """Sends a frame. Returns False if there is no connection."""
-        connection = self._connections.get(_pair(sender.node, to))
+        connection = self._connections.get(_ordered_pair(sender.node, to))
         if connection is None or connection.broken or sender.node not in connection.up:
             return False
         weather, random = self.weather, self._random
         if weather.reset and random.randrange(1000) < weather.reset:
             self._break(connection, "reset")
             return True
-        now, late = self._sort_out(sections)
+        on_time, late = self._apply_weather(sections)
         line = connection.lines[sender.node]
-        if now:
+        if on_time:
             at_ms = max(self._heap.now_ms + random.randint(*weather.delay_ms), line.free_at_ms)
             line.free_at_ms = at_ms
-            self._heap.at(at_ms, lambda: self._arrive(connection, sender.node, now))
+            self._heap.at(at_ms, lambda: self._arrive(connection, sender.node, on_time))
         for section in late:
             delay = random.randint(weather.delay_ms[0], 4 * weather.delay_ms[1] + 20)
             self._heap.after(delay, partial(self._arrive, connection, sender.node, (section,)))
@@ -144,9 +144,11 @@ class Network(Generic[S]):
         times."""
         for pair in pairs:
             self._blocked[pair] = self._blocked.get(pair, 0) + 1
-            connection = self._connections.get(_pair(*pair))
+            connection = self._connections.get(_ordered_pair(*pair))
             if connection is not None and not connection.broken:
-                self._heap.after(self._random.randint(*SILENCE_MS), partial(self._silent, connection, pair))
+                self._heap.after(
+                    self._random.randint(*SILENCE_MS), partial(self._break_if_blocked, connection, pair)
+                )
 
     def clog(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
         """Like :meth:`block`, but no connection breaks, so that all frames arrive in the end."""
@@ -156,12 +158,12 @@ class Network(Generic[S]):
     def unblock(self, pairs: Iterable[tuple[NodeId, NodeId]]) -> None:
         """Undoes one :meth:`block` or :meth:`clog` of each pair. Held-back frames arrive."""
         for pair in pairs:
-            left = self._blocked.get(pair, 0) - 1
-            if left > 0:
-                self._blocked[pair] = left
+            remaining = self._blocked.get(pair, 0) - 1
+            if remaining > 0:
+                self._blocked[pair] = remaining
                 continue
             self._blocked.pop(pair, None)
-            connection = self._connections.get(_pair(*pair))
+            connection = self._connections.get(_ordered_pair(*pair))
             if connection is None or connection.broken:
                 continue
             held = connection.lines[pair[0]].held
@@ -175,32 +177,32 @@ class Network(Generic[S]):
         for pair, count in sorted(self._blocked.items()):
             self.unblock([pair] * count)
 
-    def connected(self, one: NodeId, other: NodeId) -> bool:
+    def is_connected(self, node: NodeId, other: NodeId) -> bool:
         """Whether the two nodes are connected."""
-        connection = self._connections.get(_pair(one, other))
+        connection = self._connections.get(_ordered_pair(node, other))
         return connection is not None and not connection.broken and len(connection.up) == 2
 
-    def _sort_out(self, sections: Sequence[S]) -> tuple[list[S], list[S]]:
+    def _apply_weather(self, sections: Sequence[S]) -> tuple[list[S], list[S]]:
         """Splits the sections into those sent now, in order, and those sent late. A dropped section is in
         neither list, and a duplicated one in both."""
         weather, random = self.weather, self._random
         if not (weather.drop or weather.double or weather.overtake):
             return list(sections), []
-        now: list[S] = []
+        on_time: list[S] = []
         late: list[S] = []
         for section in sections:
             if not self._loose(section):
-                now.append(section)
+                on_time.append(section)
             elif random.randrange(1000) < weather.drop:
                 continue
             elif random.randrange(1000) < weather.double:
-                now.append(section)
+                on_time.append(section)
                 late.append(section)
             elif random.randrange(1000) < weather.overtake:
                 late.append(section)
             else:
-                now.append(section)
-        return now, late
+                on_time.append(section)
+        return on_time, late
 
     def _arrive(self, connection: _Connection[S], sender: NodeId, sections: Sequence[S]) -> None:
         receiver = connection.peer(sender)
@@ -211,7 +213,7 @@ class Network(Generic[S]):
             return
         receiver.receive(sender, sections)
 
-    def _silent(self, connection: _Connection[S], pair: tuple[NodeId, NodeId]) -> None:
+    def _break_if_blocked(self, connection: _Connection[S], pair: tuple[NodeId, NodeId]) -> None:
         if pair in self._blocked and not connection.broken:
             self._break(connection, "silent for too long")
 
@@ -226,10 +228,10 @@ class Network(Generic[S]):
             if end.node in connection.up:
                 delay = self._random.randint(*far)
                 last_ms = max(last_ms, delay)
-                self._heap.after(delay, partial(self._tell_down, connection, end))
+                self._heap.after(delay, partial(self._notify_down, connection, end))
         self._heap.after(last_ms + self._random.randint(*CONNECT_RETRY_MS), lambda: self._replace(connection))
 
-    def _tell_down(self, connection: _Connection[S], end: Endpoint[S]) -> None:
+    def _notify_down(self, connection: _Connection[S], end: Endpoint[S]) -> None:
         if end.node in connection.up and self._endpoints.get(end.node) is end:
             connection.up.discard(end.node)
             end.peer_down(connection.peer(end.node).node)
@@ -239,8 +241,10 @@ class Network(Generic[S]):
         del self._connections[low, high]
         self._connect(low, high)
 
-    def _connect_soon(self, one: NodeId, other: NodeId) -> None:
-        self._heap.after(self._random.randint(*CONNECT_RETRY_MS), lambda: self._connect(*_pair(one, other)))
+    def _connect_soon(self, node: NodeId, other: NodeId) -> None:
+        self._heap.after(
+            self._random.randint(*CONNECT_RETRY_MS), lambda: self._connect(*_ordered_pair(node, other))
+        )
 
     def _connect(self, low: NodeId, high: NodeId) -> None:
         if (low, high) in self._connections:
@@ -255,11 +259,11 @@ class Network(Generic[S]):
         self._connections[low, high] = connection
         delays = [self._random.randint(0, 4) for _ in connection.ends]
         for end, delay in zip(connection.ends, delays, strict=True):
-            self._heap.after(delay, partial(self._tell_up, connection, end))
+            self._heap.after(delay, partial(self._notify_up, connection, end))
         for line in connection.lines.values():
             line.free_at_ms = self._heap.now_ms + max(delays)
 
-    def _tell_up(self, connection: _Connection[S], end: Endpoint[S]) -> None:
+    def _notify_up(self, connection: _Connection[S], end: Endpoint[S]) -> None:
         if connection.broken or self._endpoints.get(end.node) is not end:
             return
         connection.up.add(end.node)
@@ -267,5 +271,5 @@ class Network(Generic[S]):
         end.peer_up(peer.node, peer.boot_id)
 
 
-def _pair(one: NodeId, other: NodeId) -> tuple[NodeId, NodeId]:
-    return (one, other) if one < other else (other, one)
+def _ordered_pair(node: NodeId, other: NodeId) -> tuple[NodeId, NodeId]:
+    return (node, other) if node < other else (other, node)

@@ -29,10 +29,15 @@ from quorate.shards.engine.presence import NO_REPLICA
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.messages.wire import SECTION_HEADER_BYTES, SectionKind, decode_beats, decode_raft
+from quorate.shards.replica.messages.wire import (
+    SECTION_HEADER_BYTES,
+    SectionKind,
+    decode_heartbeats,
+    decode_raft,
+)
 from quorate.shards.replica.system.levels import Levels
 
-_KIND_AT: Final = SECTION_HEADER_BYTES + 4
+_KIND_OFFSET: Final = SECTION_HEADER_BYTES + 4
 _UNCHECKED: Final = (MessageKind.APPEND,)
 """Kinds of messages that are not checked when sent, because the leader's durable vote already covers their
 promises."""
@@ -40,7 +45,7 @@ promises."""
 ROLES: Final = ("follower", "pre-candidate", "candidate", "leader")
 ROUNDS_A_MS_MAX: Final = 2000
 
-Change = tuple[int, int, int, int, int, int]
+ReplicaStatus = tuple[int, int, int, int, int, int]
 
 
 class ClientEnd(Protocol):
@@ -62,27 +67,27 @@ class Ledgers:
         self.sessions: dict[GroupId, SessionChecks] = {}
         self.slots: Final = SlotChecks()
 
-    def of(self, group: GroupId, unwritten: Membership | None = None) -> GroupChecks:
+    def checks_of(self, group: GroupId, unwritten: Membership | None = None) -> GroupChecks:
         """Returns the checks of a group, and creates them on first use. They start from the group's initial
         membership, which is read from a disk. ``unwritten`` is the fallback if no replica is on disk yet
         because writes are refused."""
         if group not in self.groups:
             images = (disk.live for disk in self._disks.values())
             written = (image.replicas[group].membership for image in images if group in image.replicas)
-            first = next(written, unwritten)
-            if first is None:
+            membership = next(written, unwritten)
+            if membership is None:
                 raise InvariantViolation(f"group {group} is used before it has a replica")
-            self.groups[group] = GroupChecks(group, self._disks.values(), first)
+            self.groups[group] = GroupChecks(group, self._disks.values(), membership)
             self.sessions[group] = SessionChecks(group)
         return self.groups[group]
 
-    def wrote(self, live: Image, batch: SimBatch) -> None:
+    def check_batch(self, live: Image, batch: SimBatch) -> None:
         """Checks the entries and the state hashes of a batch that was just written to ``live``."""
         for group, entries, _ in batch.appends:
             if entries:
-                self.of(group).wrote(live.log(group), entries)
+                self.checks_of(group).check_written(live.log(group), entries)
         for group, index, _ in batch.applies:
-            self.of(group).flushed(index, live.state(group, live.replicas[group].epoch).sum)
+            self.checks_of(group).check_state_hash(index, live.state(group, live.replicas[group].epoch).sum)
 
 
 class SimNode:
@@ -122,8 +127,8 @@ class SimNode:
         self._clock = clock
         self._network = network
         self._ledgers = ledgers
-        self._who = f"n{node}"
-        self._seen: dict[GroupId, Change] = {}
+        self._trace_name = f"n{node}"
+        self._seen: dict[GroupId, ReplicaStatus] = {}
         self._ownership: dict[GroupId, tuple[int, ...]] = {}
         """By group, the last slot ownership that was checked: the replica id, the version of its owned slots,
         and the moves that have frozen slots."""
@@ -138,7 +143,7 @@ class SimNode:
         """The feature levels that this node's release supports."""
         self._release: Final = Release(node, self.levels)
         random: Random = seed.stream(f"engine/{node}/{boot}")
-        self.store = SimStore(disk, self._wrote, partial(self._passes, "before_write"))
+        self.store = SimStore(disk, self._on_batch_written, partial(self._reach_failpoint, "before_write"))
         self.syncer = SimSyncer(
             heap,
             disk,
@@ -154,7 +159,7 @@ class SimNode:
     def start(self, enter: Callable[[Engine], None]) -> None:
         """Starts the engine from the disk's content, then calls ``enter`` to bootstrap or join the
         cluster."""
-        self._mortal(partial(self._start, enter))
+        self._run_with_failpoints(partial(self._start, enter))
 
     def _start(self, enter: Callable[[Engine], None]) -> None:
         self.engine.start()
@@ -185,35 +190,37 @@ class SimNode:
 
     def wake(self, delay_ms: int) -> None:
         """Schedules a round within ``delay_ms`` of true time."""
-        at = self._heap.now_ms + delay_ms
-        if self.alive and (self._round_at is None or at < self._round_at):
-            self._round_at = at
-            self._heap.at(at, lambda: self._round_due(at))
+        due_ms = self._heap.now_ms + delay_ms
+        if self.alive and (self._round_at is None or due_ms < self._round_at):
+            self._round_at = due_ms
+            self._heap.at(due_ms, lambda: self._run_due_round(due_ms))
 
     # --- Peers --------------------------------------------------------------------------------------
 
     def peer_up(self, node: NodeId, boot_id: bytes) -> None:
-        self.run(partial(self._met, node, boot_id, self._releases[node]))
+        self.run(partial(self._on_peer_up, node, boot_id, self._releases[node]))
 
     def peer_down(self, node: NodeId) -> None:
-        self.run(partial(self._lost, node))
+        self.run(partial(self._on_peer_down, node))
 
     def receive(self, node: NodeId, sections: Sequence[bytes]) -> None:
-        self.run(partial(self._heard, node, sections))
+        self.run(partial(self._on_sections, node, sections))
 
-    def _met(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
-        self._trace(self._who, f"meets n{node}, boot {boot_id.hex()[:8]}")
+    def _on_peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
+        self._trace(self._trace_name, f"meets n{node}, boot {boot_id.hex()[:8]}")
         self.engine.peer_up(node, boot_id, levels)
         self.wake(0)
 
-    def _lost(self, node: NodeId) -> None:
-        self._trace(self._who, f"loses n{node}")
+    def _on_peer_down(self, node: NodeId) -> None:
+        self._trace(self._trace_name, f"loses n{node}")
         self.engine.peer_down(node)
         self.wake(0)
 
-    def _heard(self, node: NodeId, sections: Sequence[bytes]) -> None:
+    def _on_sections(self, node: NodeId, sections: Sequence[bytes]) -> None:
         payload = b"".join(sections)
-        self._trace(self._who, f"hears n{node}: {len(sections)} sections, {xxh3_64_intdigest(payload):016x}")
+        self._trace(
+            self._trace_name, f"hears n{node}: {len(sections)} sections, {xxh3_64_intdigest(payload):016x}"
+        )
         if not self._release.is_newest:
             self._release.check_sections(sections)
         self.engine.peer_sections(node, payload)
@@ -221,25 +228,25 @@ class SimNode:
 
     # --- The round ----------------------------------------------------------------------------------
 
-    def _round_due(self, at: int) -> None:
-        if self.alive and self._round_at == at:
+    def _run_due_round(self, due_ms: int) -> None:
+        if self.alive and self._round_at == due_ms:
             self._round_at = None
             if self._frozen:
                 return
-            self._rounds = self._rounds + 1 if at == self._last_round_at else 1
-            self._last_round_at = at
+            self._rounds = self._rounds + 1 if due_ms == self._last_round_at else 1
+            self._last_round_at = due_ms
             if self._rounds > ROUNDS_A_MS_MAX:
                 raise InvariantViolation(f"node {self.node}'s engine runs round after round for nothing")
-            self._mortal(self._round)
+            self._run_with_failpoints(self._run_round)
 
-    def _round(self) -> None:
-        self._carry_out(self.engine.round(self._send))
+    def _run_round(self) -> None:
+        self._apply_effects(self.engine.round(self._send))
         self._check()
 
-    def _passes(self, point: str) -> None:
-        self._failpoints.passes(self.node, point)
+    def _reach_failpoint(self, point: str) -> None:
+        self._failpoints.reach_point(self.node, point)
 
-    def _mortal(self, action: Action) -> None:
+    def _run_with_failpoints(self, action: Action) -> None:
         """Runs an action during which the process may die at a failpoint."""
         try:
             action()
@@ -247,23 +254,23 @@ class SimNode:
             self._died(self.node, str(died))
 
     def _send(self, effects: Effects) -> None:
-        self._passes("before_send")
+        self._reach_failpoint("before_send")
         for node, sections in effects.peers.items():
             ordered = [section for _, section in sorted(sections, key=lambda section: section[0])]
             for section in ordered:
                 self._check_sent(section)
             self._network.send(self, node, ordered)
-            self._passes("half_sent")
-        self._passes("before_sync")
+            self._reach_failpoint("half_sent")
+        self._reach_failpoint("before_sync")
         if effects.sync_round is not None:
             self.syncer.request(effects.sync_round)
         if effects.clients:
-            self._passes("before_answers")
+            self._reach_failpoint("before_answers")
         if self.clients is not None:
             for connection, frames in effects.clients.items():
                 self.clients.to_client(connection, frames)
 
-    def _carry_out(self, effects: Effects) -> None:
+    def _apply_effects(self, effects: Effects) -> None:
         self._send(effects)
         if self.clients is not None:
             for connection in effects.close:
@@ -273,25 +280,25 @@ class SimNode:
         self.wake(self._clock.true_delay_ms(max(effects.wake_in_ms, 0)))
 
     def _on_synced(self, round_number: int) -> None:
-        self._mortal(partial(self._synced, round_number))
+        self._run_with_failpoints(partial(self._finish_sync, round_number))
 
-    def _synced(self, round_number: int) -> None:
-        self._passes("synced")
+    def _finish_sync(self, round_number: int) -> None:
+        self._reach_failpoint("synced")
         self.engine.sync_done(round_number)
         self.wake(0)
 
     # --- Checks -------------------------------------------------------------------------------------
 
-    def _wrote(self, batch: SimBatch) -> None:
+    def _on_batch_written(self, batch: SimBatch) -> None:
         if not self._release.is_newest:
             for _, entries, _ in batch.appends:
                 self._release.check_entries(entries)
             for key, value in batch.rows():
                 if value is not None:
                     self._release.check_row(key)
-        self._ledgers.wrote(self.disk.live, batch)
-        self._passes("after_write")
-        for point, is_there in (
+        self._ledgers.check_batch(self.disk.live, batch)
+        self._reach_failpoint("after_write")
+        for point, writes in (
             ("vote_written", batch.hard_states),
             ("entries_written", batch.appends),
             ("flush", batch.applies),
@@ -299,26 +306,28 @@ class SimNode:
             ("snapshot_staged", batch.epochs),
             ("snapshot_installed", batch.switches),
         ):
-            if is_there:
-                self._passes(point)
+            if writes:
+                self._reach_failpoint(point)
 
     def _check_sent(self, section: bytes) -> None:
-        if section[0] == SectionKind.RAFT and section[_KIND_AT] not in _UNCHECKED:
+        if section[0] == SectionKind.RAFT and section[_KIND_OFFSET] not in _UNCHECKED:
             group, message = decode_raft(section[SECTION_HEADER_BYTES:])
-            self._promised(group, message)
+            self._check_promise(group, message)
         elif section[0] == SectionKind.HEARTBEATS:
-            for group, message in decode_beats(section[SECTION_HEADER_BYTES:]):
+            for group, message in decode_heartbeats(section[SECTION_HEADER_BYTES:]):
                 if message.sender != NO_REPLICA:
-                    self._promised(group, message)
+                    self._check_promise(group, message)
 
-    def _promised(self, group: GroupId, message: Message) -> None:
-        self._ledgers.of(group).sent(message, self.disk.durable, self.disk.live, settled=self.store.settled)
+    def _check_promise(self, group: GroupId, message: Message) -> None:
+        self._ledgers.checks_of(group).sent(
+            message, self.disk.durable, self.disk.live, settled=self.store.settled
+        )
 
     def _check(self) -> None:
         check_finishes(self.engine)
         for group, driver in self.engine.groups.items():
             replica = driver.replica
-            now = (
+            status = (
                 replica.term,
                 replica.role,
                 replica.commit,
@@ -326,30 +335,33 @@ class SimNode:
                 replica.last_index,
                 replica.id,
             )
-            before = self._seen.get(group)
-            if now != before:
-                self._check_group(group, driver, now, before)
+            previous = self._seen.get(group)
+            if status != previous:
+                self._check_group(group, driver, status, previous)
 
-    def _check_group(self, group: GroupId, driver: GroupDriver, now: Change, before: Change | None) -> None:
+    def _check_group(
+        self, group: GroupId, driver: GroupDriver, status: ReplicaStatus, previous: ReplicaStatus | None
+    ) -> None:
         replica = driver.replica
-        checks = self._ledgers.of(group, replica.membership)
-        if before is None or before[-1] != replica.id:
-            before = None
-            checks.started(replica.id)
-            self._ledgers.sessions[group].started(replica.id)
-        self._seen[group] = now
+        checks = self._ledgers.checks_of(group, replica.membership)
+        if previous is None or previous[-1] != replica.id:
+            previous = None
+            checks.on_started(replica.id)
+            self._ledgers.sessions[group].on_started(replica.id)
+        self._seen[group] = status
         settled = self.store.settled
-        checks.observed(replica, self.disk.live.log(group), settled=settled)
+        checks.check_replica(replica, self.disk.live.log(group), settled=settled)
         applier = driver.applying.opened  # None if nothing was applied since the group started.
-        if applier is not None and (before is None or before[3] != now[3]):
-            numbers = [number for number, _, _ in applier.sessions]
-            self._ledgers.sessions[group].observed(replica.id, replica.applied, numbers)
+        if applier is not None and (previous is None or previous[3] != status[3]):
+            session_numbers = [number for number, _, _ in applier.sessions]
+            self._ledgers.sessions[group].check_sessions(replica.id, replica.applied, session_numbers)
             ownership = (replica.id, applier.slots.version, *applier.slots.frozen)
             if self._ownership.get(group) != ownership:
                 self._ownership[group] = ownership
                 served = applier.slots.epochs
-                self._ledgers.slots.observed(group, replica.applied, applier.revision, served)
-        term, role, commit, applied, last, _ = now
+                self._ledgers.slots.check_slots(group, replica.applied, applier.revision, served)
+        term, role, commit, applied, last, _ = status
         self._trace(
-            self._who, f"g{group} {ROLES[role]} term {term} last {last} commit {commit} applied {applied}"
+            self._trace_name,
+            f"g{group} {ROLES[role]} term {term} last {last} commit {commit} applied {applied}",
         )

@@ -31,9 +31,9 @@ SEARCH_S: Final = 0.5
 SEARCH_MB: Final = 512.0
 """The checker's memory limit for one run; ``SEARCH_S`` is its time limit. Parts of the history that exceed a
 limit count as undecided."""
-AHEAD: Final = 3
+SEEDS_PER_WORKER: Final = 3
 """How many seeds are queued for each worker process."""
-NEW_OBJECTS: Final = 200_000
+GC_THRESHOLD: Final = 200_000
 """How many new objects trigger the garbage collector during a run. It is high because a run has many objects,
 and few are garbage."""
 
@@ -66,7 +66,7 @@ class Outcome:
     """Events of the journal of a database, such as takeovers and copies."""
 
     @property
-    def sort(self) -> str:
+    def signature(self) -> str:
         """The violation without its numbers, to recognise runs that show the same bug."""
         return re.sub(r"[\d\s'\[\](){}-]+", " ", (self.violation or "").partition("\n")[0])[:60]
 
@@ -85,15 +85,18 @@ def play(
     began = time.perf_counter()
     lines: list[str] = [] if history is None else history
     world = World(number, setting, echo, plan, lines.append)
-    with _rare_collections():
-        violation = _violation(world)
+    with _reduce_gc():
+        violation = _run_for_violation(world)
     judged: Counter[str] = Counter()
     if violation is None:
-        judged, wrong = search(lines)
-        violation = wrong and f"HistoryViolation: {wrong}"
+        judged, problem = check_history(lines)
+        violation = problem and f"HistoryViolation: {problem}"
     if twice and violation is None:
-        again = World(number, setting, None, plan)
-        if _violation(again) is not None or again.trace.digest() != world.trace.digest():
+        second_world = World(number, setting, None, plan)
+        if (
+            _run_for_violation(second_world) is not None
+            or second_world.trace.digest() != world.trace.digest()
+        ):
             violation = "two runs left different traces"
     return Outcome(
         number,
@@ -105,7 +108,7 @@ def play(
         simulated_ms=world.heap.now_ms,
         calls=world.calls_of,
         faults=world.nemesis.begun,
-        points=world.cluster.failpoints.struck,
+        points=world.cluster.failpoints.kill_counts,
         judged=judged,
         violation=violation,
         tail=() if violation is None else tuple(world.trace.tail),
@@ -121,7 +124,7 @@ def judge(number: int, setting: Setting) -> Outcome:
     return outcome
 
 
-def search(lines: Iterable[str]) -> tuple[Counter[str], str | None]:
+def check_history(lines: Iterable[str]) -> tuple[Counter[str], str | None]:
     """Runs the checker on a history. Returns the number of parts by verdict, and a description of the
     violation or None."""
     verdict = check(parse(lines), seconds=SEARCH_S, memory_mb=SEARCH_MB)
@@ -133,24 +136,24 @@ def search(lines: Iterable[str]) -> tuple[Counter[str], str | None]:
 
 
 @contextmanager
-def _rare_collections() -> Iterator[None]:
-    former = gc.get_threshold()
-    gc.set_threshold(NEW_OBJECTS, *former[1:])
+def _reduce_gc() -> Iterator[None]:
+    thresholds = gc.get_threshold()
+    gc.set_threshold(GC_THRESHOLD, *thresholds[1:])
     try:
         yield
     finally:
-        gc.set_threshold(*former)
+        gc.set_threshold(*thresholds)
 
 
-def _violation(world: World) -> str | None:
+def _run_for_violation(world: World) -> str | None:
     """Runs the world and returns the violation, if any. An unexpected error counts as a violation."""
     try:
         world.run()
     except VIOLATIONS as violation:
         return f"{type(violation).__name__}: {violation}"
     except Exception as error:
-        at = traceback.extract_tb(error.__traceback__)[-1]
-        return f"{type(error).__name__} at {Path(at.filename).name}:{at.lineno}: {error}"
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        return f"{type(error).__name__} at {Path(frame.filename).name}:{frame.lineno}: {error}"
     return None
 
 
@@ -164,11 +167,11 @@ def play_many(
         return
     waiting = iter(numbers)
     context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(jobs, mp_context=context, initializer=_prepare) as pool:
+    with ProcessPoolExecutor(jobs, mp_context=context, initializer=_init_worker) as pool:
         running: set[Future[Outcome]] = set()
         try:
             while True:
-                for number in islice(waiting, AHEAD * jobs - len(running)):
+                for number in islice(waiting, SEEDS_PER_WORKER * jobs - len(running)):
                     running.add(pool.submit(partial(play, number, setting_of(number), twice=twice)))
                 if not running:
                     return
@@ -179,7 +182,7 @@ def play_many(
             pool.shutdown(wait=True, cancel_futures=True)
 
 
-def _prepare() -> None:
+def _init_worker() -> None:
     """Prepares a worker process: it ignores interrupts, which its parent handles, and exits when its parent
     does."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)

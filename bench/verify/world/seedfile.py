@@ -49,8 +49,8 @@ class SeedFile:
             "violation": self.violation,
         }
         faults = [
-            json.dumps({"at_ms": one.at_ms, "kind": one.kind, "last_ms": one.last_ms, **one.details})
-            for one in self.plan or ()
+            json.dumps({"at_ms": fault.at_ms, "kind": fault.kind, "last_ms": fault.last_ms, **fault.details})
+            for fault in self.plan or ()
         ]
         text = json.dumps(head, indent=1, ensure_ascii=False).removesuffix("\n}")
         return text + ',\n "faults": [\n  ' + ",\n  ".join(faults) + "\n ]\n}\n"
@@ -67,18 +67,20 @@ def decode(text: str) -> SeedFile:
     if not isinstance(plain, dict) or plain.get("format") != FORMAT:
         raise SeedFileError("not a seed file")
     if plain.get("version") != VERSION:
-        found = plain.get("version")
-        raise SeedFileError(f"the format has version {found!r}; this program reads version {VERSION}")
+        version = plain.get("version")
+        raise SeedFileError(f"the format has version {version!r}; this program reads version {VERSION}")
     try:
-        setting = Setting.of_plain(plain["setting"])
-        plan = tuple(_fault(one, BACKENDS[setting.backend]) for one in _typed(plain, "faults", list))
+        setting = Setting.from_plain(plain["setting"])
+        plan = tuple(
+            _parse_fault(one, BACKENDS[setting.backend]) for one in _get_typed(plain, "faults", list)
+        )
         _check_nodes(plan, setting.nodes)
         return SeedFile(
-            _typed(plain, "product", str),
-            _typed(plain, "seed", int),
+            _get_typed(plain, "product", str),
+            _get_typed(plain, "seed", int),
             setting,
             plan=plan,
-            digest=_typed(plain, "digest", str),
+            digest=_get_typed(plain, "digest", str),
             violation=plain.get("violation"),
         )
     except KeyError as error:
@@ -89,14 +91,14 @@ def decode(text: str) -> SeedFile:
         raise SeedFileError(str(error)) from None
 
 
-def _typed(plain: Mapping[str, Any], name: str, kind: type[Any]) -> Any:
+def _get_typed(plain: Mapping[str, Any], name: str, kind: type[Any]) -> Any:
     value = plain[name]
     if type(value) is not kind:
         raise ValueError(f"{name} is {value!r}")
     return value
 
 
-def _fault(plain: Any, kinds: Mapping[str, Kind]) -> Fault:
+def _parse_fault(plain: Any, kinds: Mapping[str, Kind]) -> Fault:
     if not isinstance(plain, dict):
         raise TypeError(f"a fault is an object, not {plain!r}")
     details = dict(plain)
@@ -106,18 +108,18 @@ def _fault(plain: Any, kinds: Mapping[str, Kind]) -> Fault:
     times = [details.pop(name) for name in ("at_ms", "last_ms")]
     if any(type(one) is not int or not 0 <= one <= LENGTH_MAX_MS for one in times):
         raise ValueError(f"a fault is at {times[0]!r} for {times[1]!r} ms")
-    wanted = kinds[kind].draw(Random(0), [NodeId(number) for number in (1, 2, 3)])
-    for name in sorted(wanted.keys() - details.keys()):
+    sample_details = kinds[kind].draw(Random(0), [NodeId(number) for number in (1, 2, 3)])
+    for name in sorted(sample_details.keys() - details.keys()):
         raise ValueError(f"a fault {kind!r} needs {name!r}")
     return Fault(times[0], kind, times[1], details)
 
 
 def _check_nodes(plan: Plan, nodes: int) -> None:
     for fault in plan:
-        named = [fault.details[name] for name in ("node",) if name in fault.details]
-        named += fault.details.get("nodes", ())
-        for one, other in fault.details.get("pairs", ()):
-            named += [one, other]
-        for node in named:
+        named_nodes = [fault.details[name] for name in ("node",) if name in fault.details]
+        named_nodes += fault.details.get("nodes", ())
+        for sender, receiver in fault.details.get("pairs", ()):
+            named_nodes += [sender, receiver]
+        for node in named_nodes:
             if type(node) is not int or not 1 <= node <= nodes:
                 raise ValueError(f"a fault is on node {node!r}; there are {nodes} nodes")

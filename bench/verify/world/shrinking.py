@@ -20,8 +20,8 @@ def shrink(plan: Plan, fails: Callable[[Plan], bool], *, tries_max: int = TRIES_
         return ()
     while len(kept) > 1 and tries < tries_max:
         size = -(-len(kept) // parts)
-        for at in range(0, len(kept), size):
-            rest = (*kept[:at], *kept[at + size :])
+        for start in range(0, len(kept), size):
+            rest = (*kept[:start], *kept[start + size :])
             tries += 1
             if tries > tries_max:
                 break

@@ -33,11 +33,11 @@ class Fault:
     details: Details
 
     def __str__(self) -> str:
-        what = " ".join(f"{key}={_plain(value)}" for key, value in self.details.items())
-        return f"{self.at_ms:>7} {self.kind} for {self.last_ms} ms {what}".rstrip()
+        details_text = " ".join(f"{key}={_format_value(value)}" for key, value in self.details.items())
+        return f"{self.at_ms:>7} {self.kind} for {self.last_ms} ms {details_text}".rstrip()
 
 
-def _plain(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, list | tuple):
         inner = [">".join(map(str, one)) if isinstance(one, list | tuple) else str(one) for one in value]
         return ",".join(inner)
@@ -73,9 +73,9 @@ class Target:
         """Pauses a client, breaks its connections, or kills it. The owner of the clients sets it."""
         self.burst: Callable[[int, int], None] = lambda clients, length_ms: None
         """Adds clients that call without pause for a while. The owner of the clients sets it."""
-        self._losses: Final = seed.stream("losses")
+        self._crash_random: Final = seed.stream("losses")
 
-    def say(self, what: str) -> None:
+    def trace_fault(self, what: str) -> None:
         """Adds a line about a fault to the trace."""
         self.trace("fault", what)
 

@@ -40,7 +40,7 @@ class Future:
         self._resumed = True
         self._value, self._error = value, error
         if self._task is not None:
-            self._task.go_on(self)
+            self._task.resume_from(self)
 
     def __await__(self) -> Generator[Future, None, Any]:
         if not self._resumed:
@@ -49,7 +49,7 @@ class Future:
             raise self._error
         return self._value
 
-    def wait_in(self, task: Task[Any]) -> None:
+    def set_waiter(self, task: Task[Any]) -> None:
         """Registers the task that awaits this future."""
         self._task = task
 
@@ -57,12 +57,12 @@ class Future:
 class Task(Generic[T]):
     """A running coroutine. ``ended`` is called once, with the task, when it has a result or an error."""
 
-    __slots__ = ("_at", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
+    __slots__ = ("_awaited", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
 
     def __init__(self, coroutine: Coroutine[Future, None, T], ended: Callable[[Task[T]], None]) -> None:
         self._coroutine = coroutine
         self._ended = ended
-        self._at: Future | None = None
+        self._awaited: Future | None = None
         self.dropped = False
         self.is_done = False
         self.result: T | None = None
@@ -72,15 +72,15 @@ class Task(Generic[T]):
         """Runs the coroutine up to its first suspension."""
         self._advance(None)
 
-    def go_on(self, pause: Future) -> None:
+    def resume_from(self, pause: Future) -> None:
         """Continues the task, if it still awaits ``pause``."""
-        if pause is self._at and not self.dropped:
+        if pause is self._awaited and not self.dropped:
             self._advance(None)
 
     def cancel(self) -> None:
         """Raises Cancelled in the task, unless it has ended."""
         if not self.is_done and not self.dropped:
-            if self._at is None:
+            if self._awaited is None:
                 raise InvariantViolation("a task cancels itself")
             self._advance(Cancelled())
 
@@ -89,7 +89,7 @@ class Task(Generic[T]):
         self.dropped = True
 
     def _advance(self, error: BaseException | None) -> None:
-        self._at = None
+        self._awaited = None
         try:
             pause = self._coroutine.send(None) if error is None else self._coroutine.throw(error)
         except StopIteration as stop:
@@ -97,8 +97,8 @@ class Task(Generic[T]):
         except (Cancelled, Exception) as raised:
             self.error = raised
         else:
-            self._at = pause
-            pause.wait_in(self)
+            self._awaited = pause
+            pause.set_waiter(self)
             return
         self.is_done = True
         self._ended(self)
@@ -114,7 +114,7 @@ class Process(Protocol):
     def track(self, task: Task[Any]) -> None:
         """Registers a task to be dropped when the process dies."""
 
-    def at_once(self, action: Callable[[], None]) -> None:
+    def run_batched(self, action: Callable[[], None]) -> None:
         """Runs an action in the process, and sends all the calls that it makes together."""
 
 
@@ -155,7 +155,7 @@ class SimRuntime:
         all_ended = Future()
         tasks: list[Task[None]] = []
 
-        def ended(_: Task[None]) -> None:
+        def on_task_ended(_: Task[None]) -> None:
             if all(task.is_done for task in tasks):
                 all_ended.resume()
 
@@ -163,10 +163,10 @@ class SimRuntime:
             for task in tasks:
                 task.start()
 
-        tasks += [Task(_as_coroutine(call), ended) for call in calls]
+        tasks += [Task(_as_coroutine(call), on_task_ended) for call in calls]
         for task in tasks:
             self._process.track(task)
-        self._process.at_once(start)
+        self._process.run_batched(start)
         try:
             await all_ended
         except Cancelled:

@@ -37,13 +37,13 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import Busiest, BusyPrimitive, BusySession
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.frontends.monitoring.observer import add_names, clients_of
+from quorate.shards.frontends.monitoring.observer import add_names, fetch_session_clients
 
-SHOWN: Final = 5
+DEFAULT_LIMIT: Final = 5
 _COLUMNS: Final = (Column("calls_s", show_rate, "calls/s"), "what", Column("name"), Column("more"))
 
 
-async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) -> int:
+async def busiest(*, limit: Positive = DEFAULT_LIMIT, common: CommonOptions = DEFAULTS) -> int:
     """Show the primitives, keys and clients with the most calls.
 
     The rates are estimates for the last 10 to 20 seconds: each node samples its calls.
@@ -56,19 +56,19 @@ async def busiest(*, limit: Positive = SHOWN, common: CommonOptions = DEFAULTS) 
     ids = SessionIds()
     async with reading(common) as client:
         answers = await _ask_nodes(client)
-        primitives: list[BusyPrimitive] = _most([one["primitives"] for one in answers], limit)
-        keys: list[BusyPrimitive] = _most([one["keys"] for one in answers], limit)
+        primitives: list[BusyPrimitive] = _top_rows([one["primitives"] for one in answers], limit)
+        keys: list[BusyPrimitive] = _top_rows([one["keys"] for one in answers], limit)
         await add_names(client, [*primitives, *keys])
-        sessions: list[BusySession] = _most([one["sessions"] for one in answers], limit)
+        sessions: list[BusySession] = _top_rows([one["sessions"] for one in answers], limit)
         ids.shorten_all(sessions)
-        clients = await clients_of(client, ids, [one["session"] for one in sessions])
+        clients = await fetch_session_clients(client, ids, [one["session"] for one in sessions])
     rows: list[Row] = [
-        *(_of_primitive("primitive", one) for one in primitives),
-        *(_of_primitive("key", one) for one in keys),
+        *(_primitive_row("primitive", one) for one in primitives),
+        *(_primitive_row("key", one) for one in keys),
         *({"what": "client", **one, **clients.get(one["session"], {"name": None})} for one in sessions),
     ]
     if common.write in ("table", "simple"):
-        rows = [{**row, "more": _more(row)} for row in rows]
+        rows = [{**row, "more": _format_details(row)} for row in rows]
     write_rows(common.write, _COLUMNS, rows)
     return DONE
 
@@ -93,30 +93,30 @@ async def _ask_nodes(client: Client) -> list[Busiest]:
     return answers
 
 
-def _most(by_node: Iterable[Iterable[Row]], limit: int) -> list[Any]:
+def _top_rows(by_node: Iterable[Iterable[Row]], limit: int) -> list[Any]:
     """Adds up each row's rate over the nodes, and returns the ``limit`` busiest rows."""
-    found: dict[str, dict[str, Any]] = {}
-    for one in (row for rows in by_node for row in rows):
-        what = repr([one.get(field) for field in ("id", "key", "session")])
-        total = found.setdefault(what, {**one, "calls_s": 0.0})
-        total["calls_s"] = round(total["calls_s"] + one["calls_s"], 1)
-        total["name"] = total.get("name") or one.get("name")
-    return sorted(found.values(), key=lambda one: -one["calls_s"])[:limit]
+    totals: dict[str, dict[str, Any]] = {}
+    for node_row in (row for rows in by_node for row in rows):
+        identity = repr([node_row.get(field) for field in ("id", "key", "session")])
+        total = totals.setdefault(identity, {**node_row, "calls_s": 0.0})
+        total["calls_s"] = round(total["calls_s"] + node_row["calls_s"], 1)
+        total["name"] = total.get("name") or node_row.get("name")
+    return sorted(totals.values(), key=lambda one: -one["calls_s"])[:limit]
 
 
-def _of_primitive(what: str, one: BusyPrimitive) -> Row:
-    namespace, name = one["name"] or (None, None)
+def _primitive_row(what: str, primitive: BusyPrimitive) -> Row:
+    namespace, name = primitive["name"] or (None, None)
     return {
         "what": what,
-        "calls_s": one["calls_s"],
+        "calls_s": primitive["calls_s"],
         "name": name,
-        "type": one["type"],
-        "key": one["key"] or None,
+        "type": primitive["type"],
+        "key": primitive["key"] or None,
         "namespace": namespace,
     }
 
 
-def _more(row: Row) -> str:
+def _format_details(row: Row) -> str:
     """Returns the text of a row's ``more`` column: a client's session and host, or a primitive's type or
     key."""
     if row["what"] == "client":

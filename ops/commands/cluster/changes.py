@@ -9,15 +9,15 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.common import CommonOptions, administer
-from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, leaf, notice, one_line
+from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, notice, one_line, pick_main_error
 from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.progress import Progress
-from quorate.ops.commands.cluster.waits import changing, tell_cause, waiting
+from quorate.ops.commands.cluster.waits import changing, print_cause, waiting
 from quorate.primitives.errors import Overloaded, QuorateError, Unavailable
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import Cluster
 
-_LOOK_S: Final = 0.5
+_POLL_S: Final = 0.5
 UNFINISHED_MOVES: Final = "slots are still on their way; `quorate slot map` shows where they are"
 
 
@@ -31,7 +31,7 @@ class Change:
 
 
 @asynccontextmanager
-async def changing_slowly(common: CommonOptions) -> AsyncIterator[tuple[Client, Change]]:
+async def connect_for_long_change(common: CommonOptions) -> AsyncIterator[tuple[Client, Change]]:
     """Yields a client and a :class:`Change`, for a command that starts a change and waits for it to finish.
     Only ``--timeout`` limits the wait. If the command ends early, it reports that the change continues."""
     change = Change()
@@ -39,12 +39,12 @@ async def changing_slowly(common: CommonOptions) -> AsyncIterator[tuple[Client, 
         async with waiting(common) as client:
             yield client, change
     except BaseException as error:
-        found = leaf(error)
-        if not change.unfinished or not isinstance(found, Failure | QuorateError | KeyboardInterrupt):
+        main_error = pick_main_error(error)
+        if not change.unfinished or not isinstance(main_error, Failure | QuorateError | KeyboardInterrupt):
             raise
-        if isinstance(found, QuorateError):
-            raise Failure(f"{one_line(found)}; {change.unfinished}", UNKNOWN) from None
-        if isinstance(found, Failure) and found.code == CONDITION:
+        if isinstance(main_error, QuorateError):
+            raise Failure(f"{one_line(main_error)}; {change.unfinished}", UNKNOWN) from None
+        if isinstance(main_error, Failure) and main_error.code == CONDITION:
             raise Failure(change.unfinished, CONDITION) from None
         notice(change.unfinished)
         raise
@@ -62,27 +62,27 @@ async def wait_until(
                 cluster: Cluster = await client.admin("cluster")
             # Group 0 is electing a leader, or the node has just left.
             except (Unavailable, Overloaded) as error:
-                progress.doing(str(error))
+                progress.show_status(str(error))
             else:
                 remaining = left(cluster)
                 total = max(total, remaining)
-                progress.reached(total - remaining, total)
+                progress.set_completed(total - remaining, total)
                 if is_done(cluster):
                     return
                 # Moves in progress continue.
                 is_paused = cluster.get("paused", False) and not cluster["moves"]
                 if is_paused and not was_paused:
-                    tell_cause("The balancer is paused. `quorate resume` lets it go on.")
+                    print_cause("The balancer is paused. `quorate resume` lets it go on.")
                 was_paused = is_paused
-            await trio.sleep(_LOOK_S)
+            await trio.sleep(_POLL_S)
 
 
 async def until_slots_rest(client: Client) -> None:
     """Waits until no slots are moving, and no emptied group is waiting to be removed."""
-    await wait_until(client, "slots moved", lambda cluster: cluster["slots_left"], _slots_rest)
+    await wait_until(client, "slots moved", lambda cluster: cluster["slots_left"], _are_slots_settled)
 
 
-def _slots_rest(cluster: Cluster) -> bool:
+def _are_slots_settled(cluster: Cluster) -> bool:
     return not (cluster["moves"] or cluster["evening_out_slots"] or cluster["emptied_groups"])
 
 
@@ -101,7 +101,7 @@ async def run_change(
         async with changing(common) as client:
             answer = await administer(client, operation, *arguments)
     else:
-        async with changing_slowly(common) as (client, change):
+        async with connect_for_long_change(common) as (client, change):
             answer = await administer(client, operation, *arguments)
             change.unfinished = unfinished
             await wait(client)

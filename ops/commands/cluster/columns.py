@@ -23,7 +23,7 @@ def size(count: int | None) -> str:
     return "-" if count is None else show_bytes(count)
 
 
-def moment(since_1970_s: float | None) -> str:
+def format_utc(since_1970_s: float | None) -> str:
     """Formats a Unix time as date and time in UTC, or a dash for None."""
     return "-" if since_1970_s is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since_1970_s))
 
@@ -51,8 +51,8 @@ def process_rows(database: Database) -> list[Row]:
     """Returns the rows for the ``PROCESSES`` table. Lag is shown only for standbys that are still
     reporting."""
     return [
-        one if one["state"] in ("standby", "lagging") else {**one, "lag_s": None}
-        for one in database["processes"]
+        process if process["state"] in ("standby", "lagging") else {**process, "lag_s": None}
+        for process in database["processes"]
     ]
 
 

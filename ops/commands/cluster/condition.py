@@ -15,11 +15,11 @@ from quorate.ops.commands.cluster.columns import milliseconds
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import ClaimedPartition, JournalPage, NodeObservation, SessionClient
 from quorate.router.wire.status import Node, NodeStatus
-from quorate.shards.engine.health.slowness import longest_part
+from quorate.shards.engine.health.slowness import find_longest_phase
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.frontends.monitoring.observer import Observer, clients_of
-from quorate.shards.frontends.monitoring.versions import release_in
+from quorate.shards.frontends.monitoring.observer import Observer, fetch_session_clients
+from quorate.shards.frontends.monitoring.versions import read_release
 from quorate.shards.replica.system.hosts import host_of_node
 
 SLOW_MAX: Final = 10
@@ -118,12 +118,12 @@ class JudgedStatus(NodeStatus, Verdict):
     """A node's status with the verdict on its cluster."""
 
 
-def _clock(seconds: float) -> str:
+def _format_time(seconds: float) -> str:
     return time.strftime("%H:%M:%S", time.localtime(seconds))
 
 
-def _sessions(claims: Sequence[Row]) -> str:
-    named = ", ".join(f"{who(claim)} {claim['session']}" for claim in claims[:CLAIMS_SHOWN])
+def _format_sessions(claims: Sequence[Row]) -> str:
+    named = ", ".join(f"{client_name(claim)} {claim['session']}" for claim in claims[:CLAIMS_SHOWN])
     more = len(claims) - CLAIMS_SHOWN
     return f"{named} and {more} more" if more > 0 else named or "-"
 
@@ -132,11 +132,11 @@ WAITING: Final = (
     "type",
     "name",
     Column("key"),
-    Column("holders", _sessions, "held by"),
-    Column("waiting", _sessions),
+    Column("holders", _format_sessions, "held by"),
+    Column("waiting", _format_sessions),
 )
 SLOW: Final = (
-    Column("at", _clock, "time"),
+    Column("at", _format_time, "time"),
     Column("operation", title="slow call"),
     Column("calls"),
     Column("total_ms", milliseconds, "took"),
@@ -158,7 +158,7 @@ Ask = Callable[[Sequence[Node]], Awaitable[Mapping[int, NodeStatus]]]
 """A function that asks nodes for their status, each over a direct connection."""
 
 
-class Condition:
+class HealthCheck:
     """Determines the cluster's health through one client. From the second call on, the verdict also includes
     problems that have persisted since the previous call."""
 
@@ -181,10 +181,10 @@ class Condition:
         # would be to replace it or to recover.
         if silent := [node for node in nodes if node["node"] not in observed.answers]:
             answers = {
-                node: _as_answer(one)
-                for node, one in (await self._ask_directly(silent)).items()
+                node: _to_observation(node_status)
+                for node, node_status in (await self._ask_directly(silent)).items()
                 # A node of another cluster has lost its data directory.
-                if one["cluster"] == status["cluster"]
+                if node_status["cluster"] == status["cluster"]
             }
             observed = observed._replace(answers={**answers, **observed.answers})
             connected = sorted({*connected, *answers})
@@ -199,11 +199,12 @@ class Condition:
         sessions = {claim["session"] for one in observed.contended for claim in one["claims"]}
         clients: Mapping[str, SessionClient] = {}
         with trio.move_on_after(limit_s):
-            clients = await clients_of(self._client, self._ids, sessions)
+            clients = await fetch_session_clients(self._client, self._ids, sessions)
         parts = _PARTS_ON_DATABASE if "database" in status else _PARTS
         return {
             "health": [
-                {"weight": one.weight, "text": one.text, "more": one.details} for one in self._overview.health
+                {"weight": finding.weight, "text": finding.text, "more": finding.details}
+                for finding in self._overview.health
             ],
             "awaited": [f"{reason.text} {reason.details}" for reason in self._overview.awaited],
             "running": connected,
@@ -211,12 +212,12 @@ class Condition:
                 "groups": len(self._overview.led),
                 "leaderless": [group for group, is_led in self._overview.led.items() if not is_led],
                 "incomplete": list(self._overview.incomplete),
-                "fragile": _fragile(nodes, observed.replicas),
-                "unproven": self._overview.progress.unproven,
+                "fragile": _find_fragile_groups(nodes, observed.replicas),
+                "unproven": self._overview.progress.unproven_groups,
             },
-            "waiting": [row for one in observed.contended for row in _by_key(one, clients)],
+            "waiting": [row for one in observed.contended for row in _contention_rows(one, clients)],
             "slow": [
-                {**call, "where": parts[longest_part(call)]}
+                {**call, "where": parts[find_longest_phase(call)]}
                 for call in list(sections["slow"].values())[-SLOW_MAX:]
             ],
         }
@@ -229,20 +230,24 @@ class Condition:
         nodes: list[Node] = []
         for node in status["nodes"]:
             row = rows.get(node["node"], node)
-            nodes.append({**node, "release": release_in(row) or release_in(node), "level": row.get("level")})
+            nodes.append(
+                {**node, "release": read_release(row) or read_release(node), "level": row.get("level")}
+            )
         level = status.get("level") or sections.get("cluster", {}).get("level")
         return {**status, "nodes": nodes, "level": level}
 
 
-def _fragile(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
+def _find_fragile_groups(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
     """Returns the groups that are on too few hosts to survive the loss of one."""
     hosts = {node["node"]: host_of_node(node["name"]) for node in nodes}
     return [
-        group for group, its in sorted(replicas.items()) if len({hosts.get(node) for node in its}) < HOSTS_MIN
+        group
+        for group, members in sorted(replicas.items())
+        if len({hosts.get(node) for node in members}) < HOSTS_MIN
     ]
 
 
-def _as_answer(status: NodeStatus) -> NodeObservation:
+def _to_observation(status: NodeStatus) -> NodeObservation:
     """Builds a substitute ``observe`` answer from the status of a node that was asked directly. It reports
     incoming snapshots, which may be what saturates the node's link."""
     receiving = [one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])]
@@ -250,21 +255,21 @@ def _as_answer(status: NodeStatus) -> NodeObservation:
     journal: JournalPage = {"last": 0, "seconds": [], "events": [], "slow": []}
     answer: NodeObservation = {"status": status, "waiting": [], "journal": journal, "problems": problems}
     for node in status["nodes"]:
-        if node["node"] == status["node"] and (release := release_in(node)):
+        if node["node"] == status["node"] and (release := read_release(node)):
             answer["release"] = release
     return answer
 
 
-def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list[Contention]:
+def _contention_rows(partition: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list[Contention]:
     """Returns a row for each lock that sessions wait for: one per locked key of a map, or a single row for
     any other primitive."""
-    namespace, name = one["name"] or ("", "")
+    namespace, name = partition["name"] or ("", "")
     rows: dict[str, Contention] = {}
-    for claim in one["claims"]:
+    for claim in partition["claims"]:
         row = rows.setdefault(
             claim["key"],
             {
-                "type": one["type"],
+                "type": partition["type"],
                 "namespace": namespace,
                 "name": name,
                 "key": claim["key"] or None,
@@ -277,12 +282,12 @@ def _by_key(one: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list
     return [row for row in rows.values() if row["waiting"]]
 
 
-def who(claim: Row) -> str:
+def client_name(claim: Row) -> str:
     """The name of a session's client, or else its host."""
     return claim.get("name") or claim.get("host") or "disconnected"
 
 
-def _worst(status: Verdict) -> str:
+def _worst_weight(status: Verdict) -> str:
     reasons = status["health"]
     return reasons[0]["weight"] if reasons else "good"
 
@@ -292,48 +297,48 @@ def running(status: JudgedStatus) -> list[Node]:
     return [one for one in status["nodes"] if one["connected"] or one["node"] in status.get("running", ())]
 
 
-def word(status: Verdict) -> str:
+def format_short_verdict(status: Verdict) -> str:
     """The verdict in a word or two."""
-    return _WORDS[_worst(status)]
+    return _WORDS[_worst_weight(status)]
 
 
-def title(status: JudgedStatus) -> str:
+def format_title(status: JudgedStatus) -> str:
     """The verdict in a sentence."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = running(status), groups - len(status["led"]["leaderless"])
     members = f"{len(up)} of {len(nodes)} nodes up"
     hosts = {host_of_node(node["name"]) for node in nodes}
     if len(hosts) < len(nodes):
-        present = {host_of_node(node["name"]) for node in up}
-        members = f"{len(present)} of {len(hosts)} hosts and {members}"
+        hosts_up = {host_of_node(node["name"]) for node in up}
+        members = f"{len(hosts_up)} of {len(hosts)} hosts and {members}"
     if "database" in status:
         name, count = status["database"]["name"], status["database"]["standbys"]
         members = f"{printable(name)} is active, {count or 'no'} standby{'s' if count > 1 else ''} ready"
-    return f"{_TITLES[_worst(status)]}: {members}, {led} of {groups} groups with a leader."
+    return f"{_TITLES[_worst_weight(status)]}: {members}, {led} of {groups} groups with a leader."
 
 
-def reasons(status: Verdict) -> list[str]:
+def format_problems(status: Verdict) -> list[str]:
     """Returns a line for each health problem, the worst first."""
     return [printable(f"- {reason['text']} {reason['more']}".rstrip()) for reason in status["health"]]
 
 
 def waiting_line(row: Contention) -> str:
     """The holders and the waiting sessions, in a line."""
-    key = "" if row["key"] is None else f", key {_short(row['key'])}"
-    name = _short(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
+    key = "" if row["key"] is None else f", key {_shorten(row['key'])}"
+    name = _shorten(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
     return (
-        f"{row['type']} {name}{key}: held by {_sessions(row['holders'])}; {len(row['waiting'])} waiting: "
-        f"{_sessions(row['waiting'])}"
+        f"{row['type']} {name}{key}: held by {_format_sessions(row['holders'])}; {len(row['waiting'])} waiting: "
+        f"{_format_sessions(row['waiting'])}"
     )
 
 
-def _short(name: str) -> str:
+def _shorten(name: str) -> str:
     return name if len(name) <= NAME_SHOWN else name[: NAME_SHOWN - 1] + "…"
 
 
 def slow_line(row: Row) -> str:
     calls = f" ({row['calls']} calls)" if row["calls"] > 1 else ""
     return (
-        f"{_clock(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, mostly in "
+        f"{_format_time(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, mostly in "
         f"{row['where']}; group {row['group']}, led by {row['node']}"
     )

@@ -14,12 +14,16 @@ from quorate.ops.commands.cluster.waits import changing, reading
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MIN
 from quorate.router.wire.answers import Cluster, Timeouts
 
-_TIMING: Final[tuple[tuple[Literal["election_s", "heartbeat_s", "session_timeout_min_s"], str], ...]] = (
+_TIMING_FIELDS: Final[
+    tuple[tuple[Literal["election_s", "heartbeat_s", "session_timeout_min_s"], str], ...]
+] = (
     ("election_s", "election timeout"),
     ("heartbeat_s", "heartbeat"),
     ("session_timeout_min_s", "shortest session timeout"),
 )
-_OLDER: Final = "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
+_OLD_LEADER_MESSAGE: Final = (
+    "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
+)
 
 
 async def timing(
@@ -41,21 +45,23 @@ async def timing(
     """
     if election is None and heartbeat is None:
         async with reading(common) as client:
-            found: Timeouts = await administer(client, "cluster")
+            timeouts: Timeouts = await administer(client, "cluster")
     else:
-        wanted = [-1 if one is None else round(min(one, 1e9) * 1000) for one in (election, heartbeat)]
+        requested_ms = [-1 if one is None else round(min(one, 1e9) * 1000) for one in (election, heartbeat)]
         async with changing(common) as client:
-            found = await administer(client, "timing", *wanted)
-    if "election_s" not in found:
-        raise Failure(_OLDER)
-    if election is not None and found["session_timeout_min_s"] * 1000 > SESSION_TIMEOUT_MS_MIN:
+            timeouts = await administer(client, "timing", *requested_ms)
+    if "election_s" not in timeouts:
+        raise Failure(_OLD_LEADER_MESSAGE)
+    if election is not None and timeouts["session_timeout_min_s"] * 1000 > SESSION_TIMEOUT_MS_MIN:
         notice(
             "running programs keep their session timeouts: restart those with less than "
-            f"{show_seconds(found['session_timeout_min_s'])} (the default is 10s), or a silent node can cost "
+            f"{show_seconds(timeouts['session_timeout_min_s'])} (the default is 10s), or a silent node can cost "
             "them their locks"
         )
-    text = ", ".join(f"{words} {show_seconds(found[name])}" for name, words in _TIMING)
-    return await write_result(common.write, Answer({name: found[name] for name, _ in _TIMING}, text))
+    text = ", ".join(f"{words} {show_seconds(timeouts[name])}" for name, words in _TIMING_FIELDS)
+    return await write_result(
+        common.write, Answer({name: timeouts[name] for name, _ in _TIMING_FIELDS}, text)
+    )
 
 
 async def leader_zone(
@@ -81,11 +87,13 @@ async def leader_zone(
         raise UsageError("name a zone, or use --clear to prefer none")
     if zone is None and not clear:
         async with reading(common) as client:
-            found: Cluster = await administer(client, "cluster")
+            cluster: Cluster = await administer(client, "cluster")
     else:
         async with changing(common) as client:
-            found = await administer(client, "leader-zone", zone or "")
-    if "leader_zone" not in found:
-        raise Failure(_OLDER)
-    chosen = found["leader_zone"]
-    return await write_result(common.write, Answer({"leader_zone": chosen}, chosen or "no zone is preferred"))
+            cluster = await administer(client, "leader-zone", zone or "")
+    if "leader_zone" not in cluster:
+        raise Failure(_OLD_LEADER_MESSAGE)
+    preferred_zone = cluster["leader_zone"]
+    return await write_result(
+        common.write, Answer({"leader_zone": preferred_zone}, preferred_zone or "no zone is preferred")
+    )

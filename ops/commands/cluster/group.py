@@ -23,7 +23,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import Flag, NodeName, Positive, Whole
-from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, after_elections
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer, retry_until_final
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
 from quorate.ops.cli.program import App
@@ -40,7 +40,7 @@ from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
 
-_GROUPS: Final = (
+_GROUP_COLUMNS: Final = (
     "group",
     Column("leader"),
     Column("replicas"),
@@ -51,9 +51,9 @@ _GROUPS: Final = (
     Column("sessions"),
     Column("primitives"),
 )
-_REPLICAS: Final = ("replica", "node", Column("match"), Column("behind"), Column("snapshot"))
-_BYTES: Final = ("overlay_bytes", "cache_bytes")
-_FIRST: Final = (
+_REPLICA_COLUMNS: Final = ("replica", "node", Column("match"), Column("behind"), Column("snapshot"))
+_BYTE_FIELDS: Final = ("overlay_bytes", "cache_bytes")
+_LEADING_FIELDS: Final = (
     "group",
     "leader",
     "term",
@@ -65,9 +65,9 @@ _FIRST: Final = (
     "sessions",
     "primitives",
 )
-_HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
+_HIDDEN_FIELDS: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
 """Fields that ``group show`` omits from the group's record, because its table of replicas shows them."""
-_CREATED: Final = f"{UNFINISHED_MOVES}; the same command again would create further groups"
+_UNFINISHED_CREATION: Final = f"{UNFINISHED_MOVES}; the same command again would create further groups"
 
 
 @app.command
@@ -77,12 +77,14 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     It waits up to 3 s for an election. Exit code 5: the leader of a group did not answer.
     """
     async with reading(common) as client:
-        ask = partial(_rows, client)
-        rows = await after_elections(await ask(), lambda rows: not _unanswered(rows), ask)
-        if process := await _shown_process(client, common):
+        fetch_rows = partial(_fetch_rows, client)
+        rows = await retry_until_final(
+            await fetch_rows(), lambda rows: not _groups_without_answer(rows), fetch_rows
+        )
+        if process := await _active_process_name(client, common):
             rows = [{**row, "leader": row["leader"] and process, "replicas": [process]} for row in rows]
-        write_rows(common.write, _GROUPS, rows)
-        if missing := _unanswered(rows):
+        write_rows(common.write, _GROUP_COLUMNS, rows)
+        if missing := _groups_without_answer(rows):
             raise Failure(
                 f"no leader answered for group {', '.join(missing)}: look for nodes that are down with "
                 "`quorate status`, or try again",
@@ -107,30 +109,33 @@ async def show(group: Whole, /, *, common: CommonOptions = DEFAULTS) -> int:
         shard_map = await client.shard_map()
         _check_group(shard_map, group)
         report: GroupReport = await administer(client, "group", group)
-        process = await _shown_process(client, common)
+        process = await _active_process_name(client, common)
     replicas = [
         {
-            "replica": one["replica"],
-            "node": process or node_name(shard_map, one["node"]),
-            "match": one["match"],
-            "behind": None if one["match"] is None else report["last"] - one["match"],
-            "snapshot": one["replica"] in report["needs_snapshot"],
+            "replica": replica["replica"],
+            "node": process or node_name(shard_map, replica["node"]),
+            "match": replica["match"],
+            "behind": None if replica["match"] is None else report["last"] - replica["match"],
+            "snapshot": replica["replica"] in report["needs_snapshot"],
         }
-        for one in report["replicas"]
+        for replica in report["replicas"]
     ]
     record: dict[str, Any] = {**report, "leader": process or node_name(shard_map, report["leader"])}
     if "sequencer" in report:
         record["sequencer"] = node_name(shard_map, report["sequencer"])
     if common.write in ("json", "jsonl"):
         return await write_result(common.write, Answer({**record, "replicas": replicas}))
-    names = [*_FIRST, *(name for name in sorted(record) if name not in (*_FIRST, *_HIDDEN))]
-    shown = {name: record[name] for name in names}
+    names = [
+        *_LEADING_FIELDS,
+        *(name for name in sorted(record) if name not in (*_LEADING_FIELDS, *_HIDDEN_FIELDS)),
+    ]
+    fields = {name: record[name] for name in names}
     if common.write == "table":
-        shown |= {name: show_bytes(shown[name]) for name in _BYTES if shown.get(name) is not None}
-    write_record(common.write, shown)
+        fields |= {name: show_bytes(fields[name]) for name in _BYTE_FIELDS if fields.get(name) is not None}
+    write_record(common.write, fields)
     if common.write == "table":
         write_line("")
-    write_rows(common.write, _REPLICAS, replicas)
+    write_rows(common.write, _REPLICA_COLUMNS, replicas)
     return DONE
 
 
@@ -155,15 +160,15 @@ async def move_leader(group: Whole, node: NodeName, /, *, common: CommonOptions 
         _check_group(shard_map, group)
         if len(shard_map.nodes) == 1 and "database" in await client.status():
             raise Failure(DATABASE_REFUSALS["group-transfer"])
-        wanted = _node(shard_map, group, node)
-        moved = await move_leadership(client, partial(administer, client), group, wanted)
-        preferred = shard_map.groups[GroupId(group)].replicas[0][1]
-        if wanted != preferred and not (await administer(client, "cluster"))["paused"]:
+        target_node = _resolve_replica_node(shard_map, group, node)
+        moved = await move_leadership(client, partial(administer, client), group, target_node)
+        preferred_node = shard_map.groups[GroupId(group)].replicas[0][1]
+        if target_node != preferred_node and not (await administer(client, "cluster"))["paused"]:
             notice(
-                f"the balancer soon moves the leadership back to {node_name(shard_map, preferred)}; "
+                f"the balancer soon moves the leadership back to {node_name(shard_map, preferred_node)}; "
                 "`quorate pause` prevents that"
             )
-    name = node_name(shard_map, wanted)
+    name = node_name(shard_map, target_node)
     return await write_result(common.write, Answer({"group": group, "leader": name, "moved": moved}))
 
 
@@ -178,7 +183,9 @@ async def add(count: Positive = 1, /, *, background: Flag = False, common: Commo
     background
         Do not wait until the slots have moved.
     """
-    return await run_change(common, "group-add", [count], background=background, unfinished=_CREATED)
+    return await run_change(
+        common, "group-add", [count], background=background, unfinished=_UNFINISHED_CREATION
+    )
 
 
 @app.command
@@ -226,7 +233,9 @@ async def split(group: Whole, /, *, background: Flag = False, common: CommonOpti
     background
         Do not wait until the slots have moved.
     """
-    return await run_change(common, "group-split", [group], background=background, unfinished=_CREATED)
+    return await run_change(
+        common, "group-split", [group], background=background, unfinished=_UNFINISHED_CREATION
+    )
 
 
 def _check_group(shard_map: ShardMap, group: int) -> None:
@@ -234,7 +243,7 @@ def _check_group(shard_map: ShardMap, group: int) -> None:
         raise Failure(f"there is no group {group}; `quorate group ls` lists them", NOT_FOUND)
 
 
-def _node(shard_map: ShardMap, group: int, text: str) -> int:
+def _resolve_replica_node(shard_map: ShardMap, group: int, text: str) -> int:
     """Returns the id of the node whose name or number is ``text``. Raises Failure if that node has no replica
     of the group."""
     for _, node in shard_map.groups[GroupId(group)].replicas:
@@ -244,7 +253,7 @@ def _node(shard_map: ShardMap, group: int, text: str) -> int:
     raise Failure(f"group {group} has no replica on node {text}; its replicas are on {names}")
 
 
-async def _shown_process(client: Client, common: CommonOptions) -> str:
+async def _active_process_name(client: Client, common: CommonOptions) -> str:
     """Returns the name of the active process of a database-backed cluster, which tables show instead of the
     node's name. Returns "" for other clusters and other output formats."""
     if common.write != "table" or len((await client.shard_map()).nodes) > 1:
@@ -253,18 +262,18 @@ async def _shown_process(client: Client, common: CommonOptions) -> str:
     return status["database"]["name"] if "database" in status else ""
 
 
-async def _rows(client: Client) -> list[Row]:
+async def _fetch_rows(client: Client) -> list[Row]:
     """Fetches the rows that ``group ls`` prints."""
     shard_map = await client.shard_map()
-    return [_row(shard_map, one) for one in await client.admin("groups")]
+    return [_build_row(shard_map, one) for one in await client.admin("groups")]
 
 
-def _unanswered(rows: Sequence[Row]) -> list[str]:
+def _groups_without_answer(rows: Sequence[Row]) -> list[str]:
     """The groups for which no leader answered."""
     return [str(row["group"]) for row in rows if "error" in row]
 
 
-def _row(shard_map: ShardMap, report: GroupReport) -> Row:
+def _build_row(shard_map: ShardMap, report: GroupReport) -> Row:
     """Builds a row of ``group ls``. If the group's leader did not answer, its fields are null."""
     return {
         **report,

@@ -16,11 +16,11 @@ from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Positive
 from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.program import App, Parameter
-from quorate.ops.kubernetes.first_process import continue_as_child, notices_in_pod_log
+from quorate.ops.kubernetes.first_process import continue_as_child, redirect_notices_to_pod_log
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.ops.nodes.options import Options
-from quorate.ops.nodes.own_address import own_address
+from quorate.ops.nodes.own_address import find_own_address
 from quorate.shards.replica.system.hosts import KUBERNETES_HOST
 from quorate.shards.requirements import require_rocksdb
 
@@ -76,17 +76,17 @@ def node(
     """
     continue_as_child()
     require_rocksdb()
-    from quorate.ops.kubernetes.api import connect, own_namespace
-    from quorate.ops.kubernetes.pods import Place
-    from quorate.ops.kubernetes.starting import Start, run
+    from quorate.ops.kubernetes.api import connect, resolve_namespace
+    from quorate.ops.kubernetes.pods import PodIdentity
+    from quorate.ops.kubernetes.starting import NodeStartup, run
     from quorate.ops.nodes.event_loop import run_process
 
-    options = _read(config, data, zone)
+    options = _read_node_options(config, data, zone)
     logs.configure(options.log_level or "info")
-    place = Place(pod or socket.gethostname(), hosts)
+    place = PodIdentity(pod or socket.gethostname(), hosts)
 
     async def main() -> int:
-        start = Start(connect(server), own_namespace(namespace), place, options, founders)
+        start = NodeStartup(connect(server), resolve_namespace(namespace), place, options, founders)
         return await run(start, options, restore, strict=os.environ.get("QUORATE_STRICT_RESTORE") == "1")
 
     return run_process(options, main)
@@ -119,17 +119,17 @@ async def leave(
     server
         Address of the API server. Default: that of the pod's cluster.
     """
-    from quorate.ops.kubernetes.api import connect, own_namespace
+    from quorate.ops.kubernetes.api import connect, resolve_namespace
     from quorate.ops.kubernetes.leaving import leave as leave_cluster
-    from quorate.ops.kubernetes.pods import Place
+    from quorate.ops.kubernetes.pods import PodIdentity
     from quorate.router.tls.certificates import Tls
 
-    options = _read(config, DATA, "")
+    options = _read_node_options(config, DATA, "")
     tls = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
     port = parse_address(options.listen or "", "listen").port
-    place = Place(pod or socket.gethostname(), hosts)
-    with notices_in_pod_log():
-        await leave_cluster(connect(server), own_namespace(namespace), place, port, tls)
+    place = PodIdentity(pod or socket.gethostname(), hosts)
+    with redirect_notices_to_pod_log():
+        await leave_cluster(connect(server), resolve_namespace(namespace), place, port, tls)
     return DONE
 
 
@@ -160,34 +160,38 @@ async def controller(
     log_level
         Lowest level to log to standard error.
     """
-    from quorate.ops.kubernetes.api import connect, own_namespace
+    from quorate.ops.kubernetes.api import connect, resolve_namespace
     from quorate.ops.kubernetes.controller import Controller, run
     from quorate.router.tls.certificates import Tls, with_environment
 
     logs.configure(log_level)
-    api, space = connect(server), own_namespace(namespace)
+    api, home_namespace = connect(server), resolve_namespace(namespace)
     return await run(
-        api, space, Controller(api, space, image, with_environment(Tls()), everywhere=all_namespaces)
+        api,
+        home_namespace,
+        Controller(api, home_namespace, image, with_environment(Tls()), everywhere=all_namespaces),
     )
 
 
-def _read(config: Path, data: Path, zone: str) -> Options:
+def _read_node_options(config: Path, data: Path, zone: str) -> Options:
     """Reads the settings that all pods share, and adds this pod's data directory and labels. Raises
     Failure."""
     import msgspec
 
     options = read_file(config, with_data=False)
-    own = [name for name in ("name", "cluster", "join", "advertise") if getattr(options, name) is not None]
-    if own:
-        raise Failure(f"{config}: {own[0]} follows from the pod, so leave it out")
+    per_pod_settings = [
+        name for name in ("name", "cluster", "join", "advertise") if getattr(options, name) is not None
+    ]
+    if per_pod_settings:
+        raise Failure(f"{config}: {per_pod_settings[0]} follows from the pod, so leave it out")
     for name in ("listen", "peer"):
         if getattr(options, name) is None:
             raise Failure(f"{config}: {name} is missing")
     label = [f"zone={zone}"] if zone else options.label
     if host := os.environ.get("KUBERNETES_NODE_NAME"):
         label = [*([label] if isinstance(label, str) else label or ()), _host_label(host)]
-    listening = _at_ipv6(options) if _has_ipv6() else {}
-    return msgspec.structs.replace(options, data=str(data), label=label, **listening)
+    dual_stack_addresses = _dual_stack_addresses(options) if _has_ipv6() else {}
+    return msgspec.structs.replace(options, data=str(data), label=label, **dual_stack_addresses)
 
 
 def _host_label(host: str) -> str:
@@ -201,14 +205,14 @@ def _host_label(host: str) -> str:
 def _has_ipv6() -> bool:
     """Whether the pod has an IPv6 address. Peers may then connect over IPv6, even if the pod also has an IPv4
     address."""
-    return ":" in (own_address(ipv6=True) or "")
+    return ":" in (find_own_address(ipv6=True) or "")
 
 
-def _at_ipv6(options: Options) -> dict[str, str]:
+def _dual_stack_addresses(options: Options) -> dict[str, str]:
     """Returns the settings that listen on a wildcard address, rewritten to ``[::]``, which accepts both IPv4
     and IPv6."""
-    given = {name: getattr(options, name) for name in ("listen", "peer", "admin", "health", "grpc")}
+    address_texts = {name: getattr(options, name) for name in ("listen", "peer", "admin", "health", "grpc")}
     if isinstance(options.etcd, str) and "/" not in options.etcd:  # One address, as the chart writes it.
-        given["etcd"] = options.etcd
-    found = {name: parse_address(text, name) for name, text in given.items() if text is not None}
-    return {name: str(Address("::", one.port)) for name, one in found.items() if one.is_wildcard}
+        address_texts["etcd"] = options.etcd
+    addresses = {name: parse_address(text, name) for name, text in address_texts.items() if text is not None}
+    return {name: str(Address("::", one.port)) for name, one in addresses.items() if one.is_wildcard}

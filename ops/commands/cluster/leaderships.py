@@ -29,10 +29,10 @@ from quorate.shards.frontends.monitoring.observer import Observer
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.orderings import NOPAXOS
 
-LOOK_S: Final = 0.25
-ANSWER_S: Final = 4.0
-COUNT_S: Final = 1.0
-MOVED_AT_ONCE: Final = 16
+POLL_S: Final = 0.25
+ANSWER_TIMEOUT_S: Final = 4.0
+COUNT_TIMEOUT_S: Final = 1.0
+TRANSFERS_PER_POLL: Final = 16
 """Limits the leadership transfers per poll, because a transfer briefly stalls the group's calls."""
 
 
@@ -43,24 +43,24 @@ async def move_leaderships(client: Client) -> Cluster:
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
             nodes = [node["node"] for node in (await status_of(client))["nodes"] if node["connected"]]
-            answers, cluster, _, replicas = await observer.look(client, nodes, ANSWER_S)
+            answers, cluster, _, replicas = await observer.look(client, nodes, ANSWER_TIMEOUT_S)
             if cluster is not None:
-                moves = {} if cluster["paused"] else _to_move(answers, replicas)
+                moves = {} if cluster["paused"] else _plan_transfers(answers, replicas)
                 drained = {node["node"] for node in cluster["nodes"] if node.get("drained")}
                 moves = {group: node for group, node in moves.items() if node not in drained}
                 total = max(total, len(moves))
-                progress.reached(total - len(moves), total)
+                progress.set_completed(total - len(moves), total)
                 if not moves:
                     return cluster
-                for group, node in list(moves.items())[:MOVED_AT_ONCE]:
+                for group, node in list(moves.items())[:TRANSFERS_PER_POLL]:
                     # The group may be electing a leader or changing its members. The next poll shows the
                     # outcome.
                     with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
                         await client.admin("group-transfer", group, node)
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
 
-async def until_drained(client: Client, host: str) -> list[int]:
+async def wait_until_drained(client: Client, host: str) -> list[int]:
     """Waits until a drained host leads only groups that no other node can lead, and returns those groups.
     With NOPaxos, also waits until the host is no longer the sequencer of any group that another node
     leads."""
@@ -68,44 +68,51 @@ async def until_drained(client: Client, host: str) -> list[int]:
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
             nodes = [node["node"] for node in (await status_of(client))["nodes"] if node["connected"]]
-            answers, cluster, _, replicas = await observer.look(client, nodes, ANSWER_S)
+            answers, cluster, _, replicas = await observer.look(client, nodes, ANSWER_TIMEOUT_S)
             if cluster is not None and replicas:
-                own = [node for node in cluster["nodes"] if host_of_node(node["name"]) == host]
-                if own and not any(node.get("drained") for node in own):
+                host_nodes = [node for node in cluster["nodes"] if host_of_node(node["name"]) == host]
+                if host_nodes and not any(node.get("drained") for node in host_nodes):
                     raise Failure(f"{host} was undrained meanwhile")
-                ids = {node["node"] for node in own}
-                led, sequenced = _led_by(ids, answers), _sequenced_by(ids, answers, {*nodes} - {*answers})
-                left = [
-                    group for group in led if _heirs(cluster, answers, group) & {*replicas.get(group, ())}
+                host_node_ids = {node["node"] for node in host_nodes}
+                led_groups, sequenced_groups = (
+                    _groups_led_by(host_node_ids, answers),
+                    _groups_sequenced_by(host_node_ids, answers, {*nodes} - {*answers}),
+                )
+                movable_groups = [
+                    group
+                    for group in led_groups
+                    if _eligible_leaders(cluster, answers, group) & {*replicas.get(group, ())}
                 ]
-                total = max(total, len(left) + len(sequenced))
-                progress.reached(total - len(left) - len(sequenced), total)
-                if any(node["connected"] and node["node"] not in answers for node in own):
-                    progress.doing(f"waiting for an answer from {host}; see `quorate status`")
-                elif left:
-                    progress.doing(f"{host} still leads group {left[0]}; see `quorate status` if that lasts")
-                elif sequenced:
-                    progress.doing(
-                        f"{host} may still be the sequencer of group {sequenced[0]}; see `quorate status` if "
+                total = max(total, len(movable_groups) + len(sequenced_groups))
+                progress.set_completed(total - len(movable_groups) - len(sequenced_groups), total)
+                if any(node["connected"] and node["node"] not in answers for node in host_nodes):
+                    progress.show_status(f"waiting for an answer from {host}; see `quorate status`")
+                elif movable_groups:
+                    progress.show_status(
+                        f"{host} still leads group {movable_groups[0]}; see `quorate status` if that lasts"
+                    )
+                elif sequenced_groups:
+                    progress.show_status(
+                        f"{host} may still be the sequencer of group {sequenced_groups[0]}; see `quorate status` if "
                         "that lasts"
                     )
                 else:
-                    return led
-            await trio.sleep(LOOK_S)
+                    return led_groups
+            await trio.sleep(POLL_S)
 
 
-async def count_led(client: Client, cluster: Cluster) -> dict[int, int | None]:
+async def count_leaderships(client: Client, cluster: Cluster) -> dict[int, int | None]:
     """Returns how many data groups each node leads, with None for a node whose count is unknown. If a leader
     does not answer, its groups are counted from its followers' reports."""
     connected = [node["node"] for node in cluster["nodes"] if node["connected"]]
-    statuses = await _statuses(client, connected)
+    statuses = await _fetch_statuses(client, connected)
     replicas = [replica for status in statuses.values() for replica in status["groups"]]
-    latest = {
+    leader_by_group = {
         replica["group"]: replica["leader"]
         for replica in sorted(replicas, key=lambda replica: replica["term"])
         if replica["group"] != SYSTEM_GROUP and replica["leader"] in connected
     }
-    counts = Counter(latest.values())
+    counts = Counter(leader_by_group.values())
     unknown: set[int] = set()
     if len({replica["group"] for replica in replicas} - {SYSTEM_GROUP}) < cluster["groups"]:
         unknown = {
@@ -115,8 +122,8 @@ async def count_led(client: Client, cluster: Cluster) -> dict[int, int | None]:
     return {node: None if node in unknown else counts[node] for node in nodes}
 
 
-async def _statuses(client: Client, nodes: Sequence[int]) -> dict[int, NodeStatus]:
-    """The status of each of these nodes that answers within ``COUNT_S``."""
+async def _fetch_statuses(client: Client, nodes: Sequence[int]) -> dict[int, NodeStatus]:
+    """The status of each of these nodes that answers within ``COUNT_TIMEOUT_S``."""
     statuses: dict[int, NodeStatus] = {}
 
     async def ask(node: int) -> None:
@@ -124,20 +131,22 @@ async def _statuses(client: Client, nodes: Sequence[int]) -> dict[int, NodeStatu
             answer: NodeObservation = await client.admin("observe", node, "", 0)
             statuses[node] = answer["status"]
 
-    with trio.move_on_after(COUNT_S):
+    with trio.move_on_after(COUNT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             for node in nodes:
                 nursery.start_soon(ask, node)
     return statuses
 
 
-def _led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> list[int]:
+def _groups_led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> list[int]:
     """The groups that these nodes say they lead."""
     replicas = [replica for node in nodes if node in answers for replica in answers[node]["status"]["groups"]]
     return sorted({replica["group"] for replica in replicas if replica["role"] == "leader"})
 
 
-def _sequenced_by(nodes: set[int], answers: Mapping[int, NodeObservation], silent: set[int]) -> list[int]:
+def _groups_sequenced_by(
+    nodes: set[int], answers: Mapping[int, NodeObservation], silent: set[int]
+) -> list[int]:
     """The NOPaxos groups that other nodes lead, and whose sequencer may be on one of ``nodes``. Only a leader
     knows its sequencer, so the groups of the leaders that are ``silent`` count too."""
     groups: set[int] = set()
@@ -149,7 +158,7 @@ def _sequenced_by(nodes: set[int], answers: Mapping[int, NodeObservation], silen
     return sorted(groups - {SYSTEM_GROUP})
 
 
-def _heirs(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int) -> set[int]:
+def _eligible_leaders(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int) -> set[int]:
     """The nodes that could take over a group's leadership from a drained node, provided that they have a
     replica of the group."""
     return {
@@ -163,20 +172,22 @@ def _heirs(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int)
     }
 
 
-def _to_move(answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]]) -> dict[int, int]:
+def _plan_transfers(
+    answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]]
+) -> dict[int, int]:
     """Maps each data group to its preferred node, if that node could lead the group but does not."""
-    found = {}
+    transfers = {}
     statuses = [answer["status"] for answer in answers.values()]
     running = {peer["node"] for status in statuses for peer in status["nodes"] if peer["connected"]}
     for node, answer in answers.items():
         status = answer["status"]
-        reached = {peer["node"] for peer in status["nodes"] if peer["connected"]}
+        reachable = {peer["node"] for peer in status["nodes"] if peer["connected"]}
         # This node would give up the leadership again.
-        if is_unfit(answer) or not reached.issuperset(running):
+        if is_unfit(answer) or not reachable.issuperset(running):
             continue
-        for one in status["groups"]:
-            its = replicas.get(one["group"], ())
-            has_majority = 2 * len(reached.intersection(its)) > len(its)
-            if one["group"] and has_majority and its[0] == node and one["role"] != "leader":
-                found[one["group"]] = node
-    return found
+        for replica in status["groups"]:
+            replica_nodes = replicas.get(replica["group"], ())
+            has_majority = 2 * len(reachable.intersection(replica_nodes)) > len(replica_nodes)
+            if replica["group"] and has_majority and replica_nodes[0] == node and replica["role"] != "leader":
+                transfers[replica["group"]] = node
+    return transfers

@@ -26,13 +26,13 @@ from quorate.ops.cli.exits import DONE, UsageError, done_if
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.commands.cluster.waits import changing, reading
-from quorate.shards.replica.system.quotas import AGE, KINDS, STALE, Kind, flag
+from quorate.shards.replica.system.quotas import AGE, QUOTA_KINDS, STALE, QuotaKind, quota_flag
 
 app: Final = App("quota", help="Quotas of namespaces: set, list, remove.")
 
 _Limit = Annotated[Whole | None, Parameter(metavar="N")]
-_QUOTAS: Final = (Column("namespace"), Column("keys"), Column("quota"), "reached")
-_OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
+_KEY_COLUMNS: Final = (Column("namespace"), Column("keys"), Column("quota"), "reached")
+_OTHER_COLUMNS: Final = tuple((kind, f"{kind}_quota") for kind in QUOTA_KINDS[1:])
 """The usage column and the quota column of every resource except keys."""
 
 
@@ -66,16 +66,21 @@ async def set_(
     watches
         Open watches. A watch of a whole partitioned primitive counts once for each partition.
     """
-    named = {Kind.KEYS: keys, Kind.BYTES: bytes, Kind.WAITING: waiting_calls, Kind.WATCHES: watches}
-    limits = {kind: limit for kind, limit in named.items() if limit is not None}
+    limit_options = {
+        QuotaKind.KEYS: keys,
+        QuotaKind.BYTES: bytes,
+        QuotaKind.WAITING: waiting_calls,
+        QuotaKind.WATCHES: watches,
+    }
+    limits = {kind: limit for kind, limit in limit_options.items() if limit is not None}
     if not limits:
-        raise UsageError(f"name a limit: {', '.join(map(flag, KINDS))}")
+        raise UsageError(f"name a limit: {', '.join(map(quota_flag, QUOTA_KINDS))}")
     for kind, limit in limits.items():
         if limit < 1:
-            text = f"{flag(kind)} {limit}: expected 1 or more"
+            text = f"{quota_flag(kind)} {limit}: expected 1 or more"
             raise UsageError(f"{text}; `quorate quota remove` removes a quota")
     async with changing(common) as client:
-        if limits.keys() == {Kind.KEYS}:  # Nodes of an older release know only ``quota-set``.
+        if limits.keys() == {QuotaKind.KEYS}:  # Nodes of an older release know only ``quota-set``.
             answer = await administer(client, "quota-set", namespace, keys)
         else:
             pairs = [part for pair in limits.items() for part in pair]
@@ -105,13 +110,15 @@ async def remove(
     async with changing(common) as client:
         if only is None:
             answer = await administer(client, "quota-set", namespace, 0)
-            had = answer["former"] or answer.get("limits")
+            had_quota = answer["former"] or answer.get("limits")
         else:
             kind = only.replace("-", "_")
             answer = await administer(client, "limits-set", namespace, kind, 0)
-            had = kind in answer["former"]
-    what = "quota" if only is None else f"quota of {only}"
-    code = done_if(had, f"the namespace {namespace!r} has no {what}; `quorate quota ls` lists them")
+            had_quota = kind in answer["former"]
+    quota_name = "quota" if only is None else f"quota of {only}"
+    code = done_if(
+        had_quota, f"the namespace {namespace!r} has no {quota_name}; `quorate quota ls` lists them"
+    )
     return await write_result(common.write, Answer(answer, code=code))
 
 
@@ -123,11 +130,11 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     rows = answer["quotas"]
     # The table format omits resources that no namespace limits. Other formats keep every column in a fixed
     # position.
-    shown = [
+    extra_columns = [
         column
-        for used, quota in _OTHERS
+        for used, quota in _OTHER_COLUMNS
         for column in (used, quota)
         if common.write != "table" or any(row.get(quota) is not None for row in rows)
     ]
-    write_rows(common.write, (*_QUOTAS, *shown, AGE, STALE), rows)
+    write_rows(common.write, (*_KEY_COLUMNS, *extra_columns, AGE, STALE), rows)
     return DONE

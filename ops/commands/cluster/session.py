@@ -26,28 +26,37 @@ from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.columns import milliseconds
 from quorate.ops.commands.cluster.waits import changing, reading
 from quorate.router.client.client import Client
-from quorate.shards.frontends.monitoring.sessions import merged, registrations
+from quorate.shards.frontends.monitoring.sessions import iter_registrations, merge_registrations
 
 app: Final = App("session", help="Sessions of clients, and the locks and leases that they hold.")
 
 _ID_LENGTH: Final = 32
-_TIMES: Final = (
+_TIME_COLUMNS: Final = (
     Column("timeout_ms", milliseconds, "timeout"),
     Column("heard_ms_ago", milliseconds, "heard"),
     Column("ending"),
 )
-_HOLDINGS: Final = (Column("held", title="holds"), Column("waiting", title="waits"))
-_PARTS: Final = ("group", "id", "number", "timeout_ms", "heard_ms_ago", "ending", "holdings", "waiting")
+_HOLDING_COLUMNS: Final = (Column("held", title="holds"), Column("waiting", title="waits"))
+_REGISTRATION_FIELDS: Final = (
+    "group",
+    "id",
+    "number",
+    "timeout_ms",
+    "heard_ms_ago",
+    "ending",
+    "holdings",
+    "waiting",
+)
 
 
-def _write(format: Format, sessions: Sequence[Row], own: Sequence[str | Column]) -> None:
+def _write_sessions(format: Format, sessions: Sequence[Row], leading_columns: Sequence[str | Column]) -> None:
     """Prints sessions as rows that start with ``leading_columns``. The field ``holdings`` counts both what a
     session holds and what it waits for."""
     if format == "table":
         rows = [{**one, "held": one["holdings"] - (one["waiting"] or 0)} for one in sessions]
-        write_rows(format, (*own, *_HOLDINGS, *_TIMES), rows)
+        write_rows(format, (*leading_columns, *_HOLDING_COLUMNS, *_TIME_COLUMNS), rows)
     else:
-        write_rows(format, (*own, "holdings", *_TIMES, "waiting"), sessions)
+        write_rows(format, (*leading_columns, "holdings", *_TIME_COLUMNS, "waiting"), sessions)
 
 
 @app.command
@@ -60,8 +69,10 @@ async def ls(*, group: Whole | None = None, common: CommonOptions = DEFAULTS) ->
         Only sessions that are registered in this group.
     """
     async with reading(common) as client:
-        sessions = merged([one async for one in registrations(client, partial(administer, client), group)])
-    _write(common.write, sessions, ("id", Column("groups", lambda groups: str(len(groups)))))
+        sessions = merge_registrations(
+            [one async for one in iter_registrations(client, partial(administer, client), group)]
+        )
+    _write_sessions(common.write, sessions, ("id", Column("groups", lambda groups: str(len(groups)))))
     return DONE
 
 
@@ -76,13 +87,17 @@ async def show(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
     id
         The session's id, or a unique prefix of it.
     """
-    beginning = _checked(id)
+    prefix = _parse_id_prefix(id)
     async with reading(common) as client:
-        found = await _find(client, beginning)
-        parts = [] if found is None else await administer(client, "session", found)
-    if not parts:
-        raise Failure(_unknown(id), NOT_FOUND)
-    _write(common.write, [{name: one.get(name) for name in _PARTS} for one in parts], ("group", "number"))
+        session_id = await _find_session_id(client, prefix)
+        group_registrations = [] if session_id is None else await administer(client, "session", session_id)
+    if not group_registrations:
+        raise Failure(_no_session_message(id), NOT_FOUND)
+    _write_sessions(
+        common.write,
+        [{name: one.get(name) for name in _REGISTRATION_FIELDS} for one in group_registrations],
+        ("group", "number"),
+    )
     return DONE
 
 
@@ -98,32 +113,32 @@ async def end(id: SessionId, /, *, common: CommonOptions = DEFAULTS) -> int:
     id
         The session's id, or a unique prefix of it.
     """
-    beginning = _checked(id)
+    prefix = _parse_id_prefix(id)
     async with changing(common) as client:
-        found = await _find(client, beginning)
-        groups = [] if found is None else await administer(client, "session-end", found)
-    code = done_if(groups, _unknown(id))
-    return await write_result(common.write, Answer({"id": found or id, "groups": groups}, code=code))
+        session_id = await _find_session_id(client, prefix)
+        groups = [] if session_id is None else await administer(client, "session-end", session_id)
+    code = done_if(groups, _no_session_message(id))
+    return await write_result(common.write, Answer({"id": session_id or id, "groups": groups}, code=code))
 
 
-def _unknown(id: str) -> str:
+def _no_session_message(id: str) -> str:
     return f"there is no session {id}; `quorate session ls` lists them"
 
 
-def _checked(id: str) -> str:
-    wanted = id.lower()
-    if not 0 < len(wanted) <= _ID_LENGTH or set(wanted) - set("0123456789abcdef"):
+def _parse_id_prefix(id: str) -> str:
+    prefix = id.lower()
+    if not 0 < len(prefix) <= _ID_LENGTH or set(prefix) - set("0123456789abcdef"):
         raise UsageError(f"{id!r} is not a session id: expected up to {_ID_LENGTH} hexadecimal digits")
-    return wanted
+    return prefix
 
 
-async def _find(client: Client, beginning: str) -> str | None:
+async def _find_session_id(client: Client, prefix: str) -> str | None:
     """Returns the session id that has this prefix, or None if none has it. Raises Failure if several sessions
     match."""
-    if len(beginning) == _ID_LENGTH:
-        return beginning
-    every = registrations(client, partial(administer, client))
-    found = {one["id"] async for one in every if one["id"].startswith(beginning)}
-    if len(found) > 1:
-        raise Failure(f"{len(found)} sessions have ids that begin with {beginning}; type more of the id")
-    return found.pop() if found else None
+    if len(prefix) == _ID_LENGTH:
+        return prefix
+    all_registrations = iter_registrations(client, partial(administer, client))
+    matching_ids = {one["id"] async for one in all_registrations if one["id"].startswith(prefix)}
+    if len(matching_ids) > 1:
+        raise Failure(f"{len(matching_ids)} sessions have ids that begin with {prefix}; type more of the id")
+    return matching_ids.pop() if matching_ids else None

@@ -47,9 +47,9 @@ from quorate.router.wire.answers import PrimitiveDescription
 
 app: Final = App("slot", help="Slots: find the group and node of a name or key, move slots.")
 
-_GROUPS: Final = ("group", "slots", Column("leader"), Column("replicas"))
-_PLACES: Final = (Column("partition"), "slot", "group", Column("leader"), Column("replicas"))
-_RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
+_GROUP_COLUMNS: Final = ("group", "slots", Column("leader"), Column("replicas"))
+_LOCATION_COLUMNS: Final = (Column("partition"), "slot", "group", Column("leader"), Column("replicas"))
+_RANGE_COLUMNS: Final = ("first", "last", "group", "epoch", Column("leader"))
 
 
 @app.command
@@ -67,13 +67,13 @@ async def map_(*, ranges: Flag = False, common: CommonOptions = DEFAULTS) -> int
     async with reading(common) as client:
         shard_map = await client.shard_map()
     if ranges:
-        write_rows(common.write, _RANGES, _runs(shard_map))
+        write_rows(common.write, _RANGE_COLUMNS, _slot_range_rows(shard_map))
     else:
         groups = [
             {"group": group, "slots": len(shard_map.slots_of(group)), **_nodes_of(shard_map, group)}
             for group in sorted(shard_map.groups)
         ]
-        write_rows(common.write, _GROUPS, groups)
+        write_rows(common.write, _GROUP_COLUMNS, groups)
     return DONE
 
 
@@ -95,15 +95,15 @@ async def locate(
         Type of KEY: text, a 64-bit integer, or bytes in hexadecimal.
     """
     name = common.full_name(name)
-    wanted = None if key is None else parse_key(key, key_as)
+    parsed_key = None if key is None else parse_key(key, key_as)
     async with reading(common) as client:
         info: PrimitiveDescription | None = await client.admin("primitive-info", name)
         shard_map = await client.shard_map()
         if info is None:
-            places = [_place(shard_map, slot_of_name(shard_map.salt, client.namespace, name), None)]
+            locations = [_location_row(shard_map, slot_of_name(shard_map.salt, client.namespace, name), None)]
         else:
-            places = places_of(shard_map, info, wanted)
-    write_rows(common.write, _PLACES, places)
+            locations = locate_partitions(shard_map, info, parsed_key)
+    write_rows(common.write, _LOCATION_COLUMNS, locations)
     return NOT_FOUND if info is None else DONE
 
 
@@ -131,14 +131,14 @@ def _nodes_of(shard_map: ShardMap, group: GroupId) -> Row:
     return {"leader": leader, "replicas": replicas_of(shard_map, group)}
 
 
-def _runs(shard_map: ShardMap) -> list[Row]:
+def _slot_range_rows(shard_map: ShardMap) -> list[Row]:
     rows: list[Row] = []
     first = 0
     for (group, epoch), run in groupby(zip(shard_map.owners, shard_map.epochs, strict=True)):
-        after = first + sum(1 for _ in run)
+        end = first + sum(1 for _ in run)
         leader = node_name(shard_map, shard_map.leaders.get(shard_map.group(first)))
-        rows.append({"first": first, "last": after - 1, "group": group, "epoch": epoch, "leader": leader})
-        first = after
+        rows.append({"first": first, "last": end - 1, "group": group, "epoch": epoch, "leader": leader})
+        first = end
     return rows
 
 
@@ -156,16 +156,16 @@ def replicas_of(shard_map: ShardMap, group: int) -> list[str | None]:
     return [node_name(shard_map, node) for _, node in shard_map.groups[GroupId(group)].replicas]
 
 
-def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
+def _location_row(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
     group = shard_map.group(slot)
     return {"partition": partition, "slot": slot, "group": group, **_nodes_of(shard_map, group)}
 
 
-def places_of(shard_map: ShardMap, info: PrimitiveDescription, key: Key | None = None) -> list[Row]:
+def locate_partitions(shard_map: ShardMap, info: PrimitiveDescription, key: Key | None = None) -> list[Row]:
     """Returns the slot, group and nodes of each of a primitive's partitions, or only of the partition that
     holds ``key``."""
     partitions = info["partitions"]
     if key is not None and not info["pinned"]:
-        at = partition_of_key(shard_map.salt, encode_key(key), len(partitions))
-        partitions = partitions[at : at + 1]
-    return [_place(shard_map, one["slot"], one["partition"]) for one in partitions]
+        index = partition_of_key(shard_map.salt, encode_key(key), len(partitions))
+        partitions = partitions[index : index + 1]
+    return [_location_row(shard_map, one["slot"], one["partition"]) for one in partitions]

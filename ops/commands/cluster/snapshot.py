@@ -29,10 +29,10 @@ from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import Answer, Row, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.cli.progress import Progress
-from quorate.ops.commands.cluster.columns import moment
+from quorate.ops.commands.cluster.columns import format_utc
 from quorate.ops.commands.cluster.waits import waiting
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
-from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name, etcd_flags
+from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name, format_etcd_flags
 from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS, with_schema
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
 
 
-def _sized(size: int) -> str:
+def _format_size(size: int) -> str:
     """Formats a number of bytes in a human-readable unit, such as "1.5 MiB"."""
     number = float(size)
     for unit in ("bytes", "KiB", "MiB", "GiB"):
@@ -76,8 +76,8 @@ async def save(
     async with waiting(common) as client:
         with Progress("groups saved", guesses=False) as progress:
             try:
-                saved = await save_backup(
-                    client, target, keep=keep, tell=lambda step: progress.reached(*step)
+                backup = await save_backup(
+                    client, target, keep=keep, tell=lambda step: progress.set_completed(*step)
                 )
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
@@ -85,14 +85,14 @@ async def save(
                     reason += f" for {error.filename}"
                 raise Failure(f"cannot save {target}: {reason}") from None
     record = {
-        "path": str(saved.path),
-        "groups": saved.groups,
-        "entries": saved.entries,
-        "bytes": saved.size,
-        "written": saved.written,
+        "path": str(backup.path),
+        "groups": backup.groups,
+        "entries": backup.entries,
+        "bytes": backup.size,
+        "written": backup.written,
     }
-    plain = f"{saved.path}: {saved.groups} groups, {_sized(saved.size)}; wrote {_sized(saved.written)}"
-    return await write_result(common.write, Answer(record, plain))
+    summary_line = f"{backup.path}: {backup.groups} groups, {_format_size(backup.size)}; wrote {_format_size(backup.written)}"
+    return await write_result(common.write, Answer(record, summary_line))
 
 
 @app.command
@@ -108,12 +108,14 @@ async def verify(source: Target, /, *, write: FormatOption = "table") -> int:
     write
         Output format.
     """
-    from quorate.ops.backups.restoring import newest
+    from quorate.ops.backups.restoring import find_newest
     from quorate.ops.backups.restoring import verify as verify_backup
 
     with reported_as(Failure, BackupDamaged):
-        found = await trio.to_thread.run_sync(lambda: verify_backup(newest(source)), abandon_on_cancel=True)
-    return await write_result(write, Answer(_described(found), _line(found)))
+        summary = await trio.to_thread.run_sync(
+            lambda: verify_backup(find_newest(source)), abandon_on_cancel=True
+        )
+    return await write_result(write, Answer(_summary_row(summary), _format_summary(summary)))
 
 
 @app.command
@@ -160,44 +162,52 @@ def restore(
         no program holds a lock. Default: the longest session timeout in the data, or lease of up to 5m; at
         least 10s. Leases of up to 5m, or up to this time, are revoked with their keys.
     """
-    from quorate.ops.backups.restoring import newest
+    from quorate.ops.backups.restoring import find_newest
     from quorate.ops.backups.restoring import restore as restore_backup
-    from quorate.shards.node.offline.restoring import Wishes
+    from quorate.shards.node.offline.restoring import RestoreOptions
 
-    of_nodes = {"name": name, "replicas": replicas, "ordering": ordering}
-    place = directory_or_database(data, database, database_schema, **of_nodes)
-    for flag, value, most in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
-        if value is not None and value > most:
-            raise UsageError(f"--{flag} {value}: expected a number from 1 to {most}")
+    node_options = {"name": name, "replicas": replicas, "ordering": ordering}
+    target = directory_or_database(data, database, database_schema, **node_options)
+    for flag, value, maximum in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
+        if value is not None and value > maximum:
+            raise UsageError(f"--{flag} {value}: expected a number from 1 to {maximum}")
     try:
-        if isinstance(place, Path):
+        if isinstance(target, Path):
             if name is None:
                 raise UsageError("--name is missing: name the node that gets the directory")
             check_node_name(name)
-            wishes = Wishes(groups, replicas, ordering)
-            summary, restored = restore_backup(newest(source), place, name, wishes, lock_wait_s=lock_wait)
-            who, flags = "the node", f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
+            overrides = RestoreOptions(groups, replicas, ordering)
+            summary, restored = restore_backup(
+                find_newest(source), target, name, overrides, lock_wait_s=lock_wait
+            )
+            what_to_start, flags = (
+                "the node",
+                f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT",
+            )
         else:
             from quorate.ops.backups import databases
 
-            summary, restored = databases.restore(newest(source), *place, groups, lock_wait_s=lock_wait)
-            who, flags = "its processes", with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", place[1])
+            summary, restored = databases.restore(find_newest(source), *target, groups, lock_wait_s=lock_wait)
+            what_to_start, flags = (
+                "its processes",
+                with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", target[1]),
+            )
     except BackupDamaged as error:
         raise Failure(f"{error}; nothing was restored") from None
-    flags += etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))
+    flags += format_etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))
     notice(
-        f"restored {_line(summary)}; {restored.sessions} sessions ended; start {who} with `quorate serve "
+        f"restored {_format_summary(summary)}; {restored.sessions} sessions ended; start {what_to_start} with `quorate serve "
         f"{flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
     if restored.etcd:
         notice(
             "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; with longer ones, leader "
-            f"keys belong again to their holders of {moment(summary.time)}: delete such keys before their "
+            f"keys belong again to their holders of {format_utc(summary.time)}: delete such keys before their "
             "clients connect"
         )
     if restored.tokens:
         notice(
-            f"{restored.tokens} tokens are valid as they were at {moment(summary.time)}: those revoked "
+            f"{restored.tokens} tokens are valid as they were at {format_utc(summary.time)}: those revoked "
             "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
             "not be valid with `quorate token revoke`; if you have no valid token, "
             f"`quorate access recover {data or 'DIR'}` on the node's host makes one"
@@ -205,19 +215,19 @@ def restore(
     return 0
 
 
-def _described(found: Summary) -> Row:
+def _summary_row(summary: Summary) -> Row:
     return {
-        "path": str(found.path),
-        "cluster": found.cluster,
-        "time": moment(found.time),
-        "groups": found.groups,
-        "entries": found.entries,
-        "bytes": found.size,
+        "path": str(summary.path),
+        "cluster": summary.cluster,
+        "time": format_utc(summary.time),
+        "groups": summary.groups,
+        "entries": summary.entries,
+        "bytes": summary.size,
     }
 
 
-def _line(found: Summary) -> str:
+def _format_summary(summary: Summary) -> str:
     return (
-        f"{found.path}: cluster {found.cluster}, saved {moment(found.time)}, {found.groups} groups, "
-        f"{found.entries} entries, {_sized(found.size)}"
+        f"{summary.path}: cluster {summary.cluster}, saved {format_utc(summary.time)}, {summary.groups} groups, "
+        f"{summary.entries} entries, {_format_size(summary.size)}"
     )

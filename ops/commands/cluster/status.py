@@ -37,40 +37,40 @@ from typing import Final, cast
 import trio
 
 from quorate.ops.cli.arguments import Flag
-from quorate.ops.cli.common import DEFAULTS, CommonOptions, after_elections, within_limit
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, retry_until_final, within_limit
 from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure, notice
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.commands.cluster.columns import RELEASE, database_tables, moment, seconds
+from quorate.ops.commands.cluster.columns import RELEASE, database_tables, format_utc, seconds
 from quorate.ops.commands.cluster.condition import (
     SLOW,
     WAITING,
-    Condition,
+    HealthCheck,
     JudgedStatus,
-    reasons,
+    format_problems,
+    format_title,
     running,
-    title,
 )
 from quorate.ops.commands.cluster.survey import ask_directly
 from quorate.router.wire.status import Hash, Hashes
-from quorate.shards.engine.health.rates import as_processes
-from quorate.shards.engine.health.reachability import CUT
+from quorate.shards.engine.health.rates import apply_process_name
+from quorate.shards.engine.health.reachability import BROKEN_LINK_TEXT
 
 HASHES_TIMEOUT_S: Final = 600.0
 """The default timeout with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
-CONDITION_S: Final = 2.0
+NODE_TIMEOUT_S: Final = 2.0
 """A node that takes longer than this to answer counts as down."""
-_SPARE_S: Final = 0.1
+_TIMEOUT_MARGIN_S: Final = 0.1
 """The command stops waiting for hashes this long before its timeout."""
-NAMED_MAX: Final = 8
+LISTED_MAX: Final = 8
 """The most groups or replicas that an error message lists."""
 
-_NODES: Final = ("node", "name", "client", "peer", Column("connected"))
-_RELEASES: Final = ("node", "name", *RELEASE)
+_NODE_COLUMNS: Final = ("node", "name", "client", "peer", Column("connected"))
+_RELEASE_COLUMNS: Final = ("node", "name", *RELEASE)
 """``-w simple`` prints releases as separate rows, because scripts rely on the number of columns in
-``_NODES``."""
-_GROUPS: Final = (
+``_NODE_COLUMNS``."""
+_GROUP_COLUMNS: Final = (
     "group",
     "role",
     Column("leader"),
@@ -81,21 +81,21 @@ _GROUPS: Final = (
     "sessions",
     "slots",
 )
-_CLUSTER: Final = ("level", "ordering", Column("spare_after_s", seconds, "spare after"))
+_CLUSTER_COLUMNS: Final = ("level", "ordering", Column("spare_after_s", seconds, "spare after"))
 """Top-level keys of the status. For a key that a node does not send, ``Column(key)`` prints a dash."""
-_CLUSTER_ON_DATABASE: Final = ("level",)
-_BACKUP: Final = (
+_DATABASE_CLUSTER_COLUMNS: Final = ("level",)
+_BACKUP_COLUMNS: Final = (
     "node",
-    Column("began", moment),
-    Column("ended", moment),
+    Column("began", format_utc),
+    Column("ended", format_utc),
     Column("bytes"),
     Column("written"),
     Column("path"),
     Column("error"),
 )
-_USAGE: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
-_COUNTS: Final = ("calls", "slow", "refused", "elections_won")
-_PROCESS: Final = (
+_USAGE_COLUMNS: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
+_COUNT_COLUMNS: Final = ("calls", "slow", "refused", "elections_won")
+_PROCESS_COLUMNS: Final = (
     "node",
     Column("resident_bytes", show_bytes, "memory"),
     Column("cpu_percent", lambda share: "-" if share is None else f"{share:g}%", "cpu"),
@@ -104,10 +104,10 @@ _PROCESS: Final = (
     "refused",
     Column("elections_won", title="elections won"),
 )
-"""The columns that the ``table`` format prints instead of ``_USAGE`` and ``_COUNTS``."""
-_REASONS: Final = ("weight", "text", "more")
-_ALARMS: Final = ("group", "machine", "class", "differs")
-_HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
+"""The columns that the ``table`` format prints instead of ``_USAGE_COLUMNS`` and ``_COUNT_COLUMNS``."""
+_PROBLEM_COLUMNS: Final = ("weight", "text", "more")
+_ALARM_COLUMNS: Final = ("group", "machine", "class", "differs")
+_HASH_COLUMNS: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
 
 _Table = tuple[str, Columns, Sequence[Row]]
 """A table as (kind, columns, rows). ``-w simple`` prints the kind at the start of each line."""
@@ -135,50 +135,52 @@ async def status(*, hashes: Flag = False, replicas: Flag = False, common: Common
     if hashes and common.timeout is None:
         common = replace(common, timeout=HASHES_TIMEOUT_S)
     async with within_limit(common, changes=False) as client:
-        condition = Condition(client, partial(ask_directly, identity=common.identity(), limit_s=CONDITION_S))
+        condition = HealthCheck(
+            client, partial(ask_directly, identity=common.identity(), limit_s=NODE_TIMEOUT_S)
+        )
 
         async def look(*, hashes: bool = False) -> FullStatus:
-            found = cast(FullStatus, await client.status(hashes=hashes))
-            verdict = await condition.ask(found, CONDITION_S)
-            return {**cast(FullStatus, condition.with_versions(found)), **verdict}
+            node_status = cast(FullStatus, await client.status(hashes=hashes))
+            verdict = await condition.ask(node_status, NODE_TIMEOUT_S)
+            return {**cast(FullStatus, condition.with_versions(node_status)), **verdict}
 
-        first = await (_with_hashes(look) if hashes else look())
-        status = await after_elections(first, _is_final, look)
+        first_status = await (_fetch_with_hashes(look) if hashes else look())
+        status = await retry_until_final(first_status, _is_final, look)
     # Only the first request asks for hashes: they may take minutes, and they stay valid when leaders change.
     for key in ("hashes", "hashes_missing", "hashes_left_out"):
-        if key in first:
-            status[key] = first[key]
-    compared = compare(status.get("hashes", []))
-    write(common.write, status, compared)
-    check_equal(compared)
+        if key in first_status:
+            status[key] = first_status[key]
+    hash_rows = compare(status.get("hashes", []))
+    write(common.write, status, hash_rows)
+    check_hashes_equal(hash_rows)
     check_leaders(status)  # A group without a leader logs no marker, so it has no hashes either.
     if hashes:
-        check_complete(status, common.limit_s)
+        check_hashes_complete(status, common.limit_s)
     if replicas:
         check_replicas(status)
     return DONE
 
 
-async def _with_hashes(look: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
+async def _fetch_with_hashes(fetch_status: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
     """Fetches the status with hashes. If the hashes do not arrive in time, returns a status without them,
     fetched shortly before the timeout, which may show the cause."""
-    limit = trio.current_effective_deadline() - _SPARE_S
-    found: list[FullStatus] = []
+    deadline = trio.current_effective_deadline() - _TIMEOUT_MARGIN_S
+    statuses: list[FullStatus] = []
 
     async def look_late() -> None:
-        await trio.sleep_until(limit - min(2 * CONDITION_S, (limit - trio.current_time()) / 2))
-        found.append(await look())
-        await trio.sleep_until(limit)
+        await trio.sleep_until(deadline - min(2 * NODE_TIMEOUT_S, (deadline - trio.current_time()) / 2))
+        statuses.append(await fetch_status())
+        await trio.sleep_until(deadline)
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(look_late)
-        found.append(await look(hashes=True))
+        statuses.append(await fetch_status(hashes=True))
         nursery.cancel_scope.cancel()
-    return found[-1]
+    return statuses[-1]
 
 
-def _leaderless(status: FullStatus) -> Sequence[int]:
+def _leaderless_groups(status: FullStatus) -> Sequence[int]:
     """The cluster's groups that have no leader, including groups of which the answering node has no
     replica."""
     return status["led"]["leaderless"] if "led" in status else ()
@@ -188,20 +190,22 @@ def _is_final(status: FullStatus) -> bool:
     """Whether the command can stop polling: all groups have leaders and their replicas follow, or at least
     half of the nodes are down. A broken link is never final, because peers take a second to connect to a node
     that has just started."""
-    if any(reason["text"].endswith(CUT) for reason in status.get("health", ())):
+    if any(reason["text"].endswith(BROKEN_LINK_TEXT) for reason in status.get("health", ())):
         return False
-    is_led = status["ready"] and not _leaderless(status) and not status.get("led", {}).get("unproven")
-    return is_led or 2 * len(running(status)) <= len(status["nodes"])
+    all_have_leaders = (
+        status["ready"] and not _leaderless_groups(status) and not status.get("led", {}).get("unproven")
+    )
+    return all_have_leaders or 2 * len(running(status)) <= len(status["nodes"])
 
 
-def _named(groups: Sequence[int]) -> str:
-    return ", ".join(map(str, groups[:NAMED_MAX])) + (" …" if len(groups) > NAMED_MAX else "")
+def _format_groups(groups: Sequence[int]) -> str:
+    return ", ".join(map(str, groups[:LISTED_MAX])) + (" …" if len(groups) > LISTED_MAX else "")
 
 
 def check_leaders(status: FullStatus) -> None:
     """Raises Failure if a group has no leader, or the node that answers is not ready."""
-    if leaderless := _leaderless(status):
-        raise Failure(f"no leader in group {_named(leaderless)}", UNAVAILABLE)
+    if leaderless := _leaderless_groups(status):
+        raise Failure(f"no leader in group {_format_groups(leaderless)}", UNAVAILABLE)
     if not status["ready"]:
         why = "it may be starting, or cut off from other nodes or its disk"
         raise Failure(f"node {status['node']} is not ready; {why}: try again, or ask another", UNAVAILABLE)
@@ -214,19 +218,21 @@ def check_replicas(status: FullStatus) -> None:
     if "led" not in status:
         raise Failure("could not determine whether all replicas are up; try again", UNAVAILABLE)
     if incomplete := status["led"]["incomplete"] or status["led"].get("unproven"):
-        text = f"a replica is missing, down, misplaced, cut off or behind in group {_named(incomplete)}"
+        text = (
+            f"a replica is missing, down, misplaced, cut off or behind in group {_format_groups(incomplete)}"
+        )
         cause = "".join(f". {printable(line)}" for line in status.get("awaited", [])[:1])
         raise Failure(f"{text}; stop no node now{cause}", UNAVAILABLE)
     # Only warn: waiting cannot add replicas, so a script that restarts such a cluster would wait forever.
     if (fragile := status["led"].get("fragile")) and "database" not in status:
-        notice(f"fewer than 3 copies of group {_named(fragile)}: calls wait while one is stopped")
+        notice(f"fewer than 3 copies of group {_format_groups(fragile)}: calls wait while one is stopped")
 
 
 def compare(hashes: Sequence[Hash]) -> list[Row]:
     """Returns one row for each group: how many replicas sent a hash, and whether all hashes are equal."""
     groups: dict[int, list[Hash]] = {}
-    for one in hashes:
-        groups.setdefault(one["group"], []).append(one)
+    for replica_hash in hashes:
+        groups.setdefault(replica_hash["group"], []).append(replica_hash)
     rows: list[Row] = []
     for group, replicas in sorted(groups.items()):
         first = replicas[0]
@@ -244,13 +250,13 @@ def compare(hashes: Sequence[Hash]) -> list[Row]:
     return rows
 
 
-def check_equal(compared: Sequence[Row]) -> None:
+def check_hashes_equal(compared: Sequence[Row]) -> None:
     differing = [str(row["group"]) for row in compared if not row["equal"]]
     if differing:
         raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)
 
 
-def check_complete(status: FullStatus, limit_s: float) -> None:
+def check_hashes_complete(status: FullStatus, limit_s: float) -> None:
     """Raises Failure if the hashes of replicas are missing."""
     if "hashes" not in status:
         down = ", ".join(node["name"] for node in status["nodes"] if not node["connected"])
@@ -258,11 +264,12 @@ def check_complete(status: FullStatus, limit_s: float) -> None:
         raise Failure(f"the hashes did not arrive within {limit_s:g} s; {why}", UNAVAILABLE)
     missing = status.get("hashes_missing", [])
     if missing:
-        called = {node["node"]: f" ({node['name']})" for node in status.get("nodes", [])}
+        name_suffixes = {node["node"]: f" ({node['name']})" for node in status.get("nodes", [])}
         names = ", ".join(
-            f"group {group} on node {node}{called.get(node, '')}" for group, node in missing[:NAMED_MAX]
+            f"group {group} on node {node}{name_suffixes.get(node, '')}"
+            for group, node in missing[:LISTED_MAX]
         )
-        more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
+        more = f" and {len(missing) - LISTED_MAX} more" if len(missing) > LISTED_MAX else ""
         why = "the node may be down, or the replica was just restored from a snapshot: try again"
         raise Failure(f"no hash from {names}{more}; {why}", UNAVAILABLE)
     if left_out := status.get("hashes_left_out"):
@@ -280,24 +287,24 @@ def write(format: Format, status: FullStatus, compared: Sequence[Row]) -> None:
         _write_tables(status, compared)
 
 
-def _simple_tables(status: FullStatus, compared: Sequence[Row]) -> Iterator[_Table]:
-    yield "node", _NODES, status["nodes"]
-    yield "group", _GROUPS, status["groups"]
+def _simple_tables(status: FullStatus, hash_rows: Sequence[Row]) -> Iterator[_Table]:
+    yield "node", _NODE_COLUMNS, status["nodes"]
+    yield "group", _GROUP_COLUMNS, status["groups"]
     if usage := status.get("usage"):
-        yield "usage", _USAGE, [usage]
+        yield "usage", _USAGE_COLUMNS, [usage]
     if "counts" in status:
-        yield "counts", _COUNTS, [status["counts"]]
+        yield "counts", _COUNT_COLUMNS, [status["counts"]]
     yield from database_tables(status.get("database"))
     yield from _cluster_table(status)
-    yield from _shared_tables(status, compared)
+    yield from _shared_tables(status, hash_rows)
     if "database" not in status:
-        yield "release", _RELEASES, status["nodes"]
-    yield "problem", _REASONS, status.get("health", ())
+        yield "release", _RELEASE_COLUMNS, status["nodes"]
+    yield "problem", _PROBLEM_COLUMNS, status.get("health", ())
 
 
 def _cluster_table(status: FullStatus) -> Iterator[_Table]:
     if status.get("level") is not None:
-        yield "cluster", _CLUSTER_ON_DATABASE if "database" in status else _CLUSTER, [status]
+        yield "cluster", _DATABASE_CLUSTER_COLUMNS if "database" in status else _CLUSTER_COLUMNS, [status]
 
 
 def _node_table(status: FullStatus) -> _Table:
@@ -308,38 +315,38 @@ def _node_table(status: FullStatus) -> _Table:
         {**node, "release": node.get("release") or ("unknown" if node["node"] in up else None)}
         for node in status["nodes"]
     ]
-    return "node", (*_NODES, *RELEASE), rows
+    return "node", (*_NODE_COLUMNS, *RELEASE), rows
 
 
-def _shared_tables(status: FullStatus, compared: Sequence[Row]) -> Iterator[_Table]:
+def _shared_tables(status: FullStatus, hash_rows: Sequence[Row]) -> Iterator[_Table]:
     """The tables that ``table`` and ``simple`` both print. Add a new table here."""
     if backup := status.get("backup"):
-        yield "backup", _BACKUP, [backup]
+        yield "backup", _BACKUP_COLUMNS, [backup]
     if status.get("alarms"):
-        yield "alarm", _ALARMS, status["alarms"]
+        yield "alarm", _ALARM_COLUMNS, status["alarms"]
     if "hashes" in status:
-        yield "hash", _HASHES, compared
+        yield "hash", _HASH_COLUMNS, hash_rows
 
 
-def _write_tables(status: FullStatus, compared: Sequence[Row]) -> None:
+def _write_tables(status: FullStatus, hash_rows: Sequence[Row]) -> None:
     if "health" in status:
-        write_line("\n".join([title(status), *reasons(status), ""]))
-    nodes = as_processes(status["nodes"], status.get("database"))
+        write_line("\n".join([format_title(status), *format_problems(status), ""]))
+    nodes = apply_process_name(status["nodes"], status.get("database"))
     names: dict[int | None, str] = {node["node"]: node["name"] for node in nodes}
     groups = [{**group, "leader": names.get(group["leader"], group["leader"])} for group in status["groups"]]
     tables: list[_Table] = [*database_tables(status.get("database"))] or [_node_table(status)]
     tables[1:1] = _cluster_table(status)  # Show the cluster's feature level right below the nodes' levels.
-    tables.append(("group", _GROUPS, groups))
+    tables.append(("group", _GROUP_COLUMNS, groups))
     if usage := status.get("usage"):
         process = {"node": names.get(status["node"]), **usage, **status.get("counts", {})}
-        tables.append(("usage", _PROCESS, [process]))
-    tables += _shared_tables(status, compared)
+        tables.append(("usage", _PROCESS_COLUMNS, [process]))
+    tables += _shared_tables(status, hash_rows)
     if status.get("waiting"):
         tables.append(("waiting", WAITING, status["waiting"]))
     if status.get("slow"):
         tables.append(("slow", SLOW, status["slow"]))
-    for at, (kind, columns, rows) in enumerate(tables):
-        if at:
+    for index, (kind, columns, rows) in enumerate(tables):
+        if index:
             write_line("")
         if kind == "group":
             write_line(f"groups, as {printable(names.get(status['node'], 'this node'))} sees them:")

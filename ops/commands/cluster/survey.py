@@ -47,7 +47,7 @@ class Survey:
     def __init__(self, client: Client, identity: Identity | None = None) -> None:
         """``identity`` holds the credentials and token that ``client`` uses; the connections to the other
         nodes use them too."""
-        self._first: Final = client
+        self._main_client: Final = client
         self._identity: Final = identity or Identity(credentials=None, token=None)
         self._clients: Final[dict[str, Client]] = {}
         """A client for each node, by the node's address."""
@@ -58,18 +58,18 @@ class Survey:
         """The last status of the node to which ``client`` is connected. Complete after :meth:`ask`."""
         self._answers: Mapping[int, NodeStatus] = {}
 
-    async def again(self, nodes: Iterable[Node]) -> Mapping[int, NodeStatus]:
+    async def last_answers(self, nodes: Iterable[Node]) -> Mapping[int, NodeStatus]:
         """The statuses of these nodes from the last survey, without asking them again."""
-        wanted = {node["node"] for node in nodes}
-        return {node: status for node, status in self._answers.items() if node in wanted}
+        node_ids = {node["node"] for node in nodes}
+        return {node: status for node, status in self._answers.items() if node in node_ids}
 
     async def run(self) -> None:
         """Keeps a connection to each node that :meth:`ask` has found, until cancelled."""
         async with trio.open_nursery() as nursery:
             async for address in self._receive:
-                nursery.start_soon(self._keep, address)
+                nursery.start_soon(self._keep_connection, address)
 
-    async def _keep(self, address: str) -> None:
+    async def _keep_connection(self, address: str) -> None:
         # Connection failures are not logged, because the `top` page shows which nodes are down.
         async with attach([address], **self._identity) as client:
             self._clients[address] = client
@@ -81,7 +81,7 @@ class Survey:
         first call waits indefinitely for the node list; later calls reuse the old list if the cluster is
         down."""
         with trio.move_on_after(limit_s if self.status["nodes"] else math.inf):
-            self.status = await status_of(self._first)
+            self.status = await status_of(self._main_client)
         nodes = self.status["nodes"]
         for node in nodes:
             if node["client"] not in self._ready:

@@ -26,20 +26,20 @@ import trio
 from quorate.ops.cli.arguments import Positive, Seconds
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, connected, reach
 from quorate.ops.cli.output import Live, Row
-from quorate.ops.commands.cluster.condition import Condition, Verdict
+from quorate.ops.commands.cluster.condition import HealthCheck, Verdict
 from quorate.ops.commands.cluster.survey import Survey
-from quorate.ops.commands.cluster.top_page import Page, fitted, printed, simple
-from quorate.ops.commands.data.following import follow, until_ended
+from quorate.ops.commands.cluster.top_page import Page, fit_to_terminal, format_page, simple
+from quorate.ops.commands.data.following import consume_rows, follow
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.wire.limits import ELECTION_MS
 from quorate.router.client.client import Client
-from quorate.shards.engine.health.rates import Statuses, frame
+from quorate.shards.engine.health.rates import Statuses, build_frame
 
 INTERVAL_S: Final = 1.0
-_PATIENCE_S: Final = 1.0
+_NODE_TIMEOUT_S: Final = 1.0
 """A node that takes longer than this to answer is shown as down. It scales with the cluster's election
 timeout."""
-_MAP_S: Final = 3.0
+_SHARD_MAP_TIMEOUT_S: Final = 3.0
 
 
 async def top(
@@ -64,45 +64,49 @@ async def top(
     async with connected(common, tells=False) as client:
         await reach(client, common)
         survey = Survey(client, common.identity())
-        condition = Condition(client, survey.again)
+        condition = HealthCheck(client, survey.last_answers)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey.run)
-            frames = _frames(client, survey, condition, interval)
+            frames = _generate_frames(client, survey, condition, interval)
             if common.write == "table" and sys.stdout.isatty():
-                code = await _live(common, frames, count)
+                code = await _show_full_screen(common, frames, count)
             else:
-                code = await follow(common, _PAGES, frames, count=count)
+                code = await follow(common, _PAGE_FORMATS, frames, count=count)
             nursery.cancel_scope.cancel()
     return code
 
 
-async def _frames(
-    client: Client, survey: Survey, condition: Condition, interval_s: float
+async def _generate_frames(
+    client: Client, survey: Survey, condition: HealthCheck, interval_s: float
 ) -> AsyncGenerator[Row, None]:
-    before: Statuses | None = None
-    before_at = trio.current_time()
+    previous_answers: Statuses | None = None
+    previous_time = trio.current_time()
     # Continue on failure: a node that is not ready is shown too.
-    with trio.move_on_after(_MAP_S), suppress(QuorateError):
+    with trio.move_on_after(_SHARD_MAP_TIMEOUT_S), suppress(QuorateError):
         await client.shard_map()  # The shard map carries the cluster's election timeout.
     while True:
         now = trio.current_time()
-        patience_s = _PATIENCE_S * client.driver.core.settings.election_ms / ELECTION_MS
-        nodes, answers = await survey.ask(patience_s)
+        timeout_s = _NODE_TIMEOUT_S * client.driver.core.settings.election_ms / ELECTION_MS
+        nodes, answers = await survey.ask(timeout_s)
         verdict: Verdict = {}
-        with trio.move_on_after(patience_s):
-            verdict = await condition.ask(survey.status, patience_s)
-        page = frame(nodes, answers, before, now - before_at)
+        with trio.move_on_after(timeout_s):
+            verdict = await condition.ask(survey.status, timeout_s)
+        page = build_frame(nodes, answers, previous_answers, now - previous_time)
         if "database" in survey.status:
             page.setdefault("database", None)  # None means that no process answered.
         yield {**page, **verdict}
-        before, before_at = answers, now
+        previous_answers, previous_time = answers, now
         await trio.sleep_until(now + interval_s)
 
 
-_PAGES: Final = Live(lambda row: printed(cast(Page, row)), simple=lambda row: simple(cast(Page, row)))
+_PAGE_FORMATS: Final = Live(
+    lambda row: format_page(cast(Page, row)), simple=lambda row: simple(cast(Page, row))
+)
 
 
-async def _live(common: CommonOptions, frames: AsyncGenerator[Row, None], count: int | None) -> int:
+async def _show_full_screen(
+    common: CommonOptions, frames: AsyncGenerator[Row, None], count: int | None
+) -> int:
     """Redraws a full-screen page with each frame; the terminal is restored at the end."""
     from rich.console import Console
     from rich.live import Live as Screen
@@ -111,6 +115,6 @@ async def _live(common: CommonOptions, frames: AsyncGenerator[Row, None], count:
     with Screen(console=console, screen=True, auto_refresh=False) as screen:
 
         async def draw(shown: Row) -> None:
-            screen.update(fitted(console, cast(Page, shown)), refresh=True)
+            screen.update(fit_to_terminal(console, cast(Page, shown)), refresh=True)
 
-        return await until_ended(common, frames, draw, count=count)
+        return await consume_rows(common, frames, draw, count=count)

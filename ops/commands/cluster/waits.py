@@ -18,39 +18,39 @@ import trio
 
 from quorate.ops.cli import common as plain
 from quorate.ops.cli.common import CommonOptions
-from quorate.ops.cli.exits import CONDITION, UNAVAILABLE, UNKNOWN, Failure, leaf, notice
+from quorate.ops.cli.exits import CONDITION, UNAVAILABLE, UNKNOWN, Failure, notice, pick_main_error
 from quorate.ops.cli.tables import printable
 from quorate.ops.commands.cluster.survey import status_of
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
 from quorate.router.wire.status import Node, NodeStatus
 
-FIRST_LOOK_S: Final = 1.0
+FIRST_POLL_S: Final = 1.0
 """Delay before the first health check, so that a quick command sends no additional request."""
-LOOK_S: Final = 3.0
-ANSWER_S: Final = 2.0
-TELL_S: Final = 10.0
+POLL_S: Final = 3.0
+ANSWER_TIMEOUT_S: Final = 2.0
+REPORT_INTERVAL_S: Final = 10.0
 """While a command keeps waiting, it prints any new causes at this interval."""
 CAUSES_MAX: Final = 3
 
 
 def reading(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
     """Opens a client for a command that only reads. The client reports why the command waits."""
-    return _explaining(plain.reading(common))
+    return _report_wait_causes(plain.connect_to_read(common))
 
 
 def changing(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
     """Opens a client for a command that writes. The client reports why the command waits."""
-    return _explaining(plain.changing(common))
+    return _report_wait_causes(plain.connect_to_write(common))
 
 
 def waiting(common: CommonOptions) -> AbstractAsyncContextManager[Client]:
     """Opens a client for a command that has no timeout unless ``--timeout`` is given. The client reports why
     the command waits."""
-    return _explaining(plain.waiting(common))
+    return _report_wait_causes(plain.waiting(common))
 
 
-def tell_cause(cause: str) -> None:
+def print_cause(cause: str) -> None:
     """Prints why a command is waiting."""
     text = f"waiting: {printable(cause)}"
     # On a terminal, write through sys.stderr, so that a progress bar can make room for the line.
@@ -61,69 +61,69 @@ def tell_cause(cause: str) -> None:
 
 
 @asynccontextmanager
-async def _explaining(connection: AbstractAsyncContextManager[Client]) -> AsyncIterator[Client]:
-    causes = _Causes()
+async def _report_wait_causes(connection: AbstractAsyncContextManager[Client]) -> AsyncIterator[Client]:
+    causes = _WaitCauses()
     try:
-        async with connection as client, causes.following(client):
+        async with connection as client, causes.track(client):
             yield client
     except BaseException as error:
-        failure = leaf(error)
+        failure = pick_main_error(error)
         if isinstance(failure, Failure) and failure.code in (CONDITION, UNAVAILABLE, UNKNOWN):
-            causes.tell()
+            causes.print_new()
         raise
 
 
-class _Causes:
+class _WaitCauses:
     """Tracks and prints the reasons why one command is waiting."""
 
     def __init__(self) -> None:
         self._latest: Sequence[str] = ()
-        self._told: Sequence[str] = ()
+        self._printed: Sequence[str] = ()
 
-    def tell(self) -> None:
+    def print_new(self) -> None:
         """Prints the causes that are new since the last call."""
         for cause in self._latest:
-            if cause not in self._told:
-                tell_cause(cause)
-        self._told = self._latest
+            if cause not in self._printed:
+                print_cause(cause)
+        self._printed = self._latest
 
     @asynccontextmanager
-    async def following(self, client: Client) -> AsyncIterator[None]:
+    async def track(self, client: Client) -> AsyncIterator[None]:
         """Keeps the causes up to date while the ``async with`` block runs. An exception from the block
         propagates without an ExceptionGroup around it."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._look, client)
-                nursery.start_soon(self._keep_telling)
+                nursery.start_soon(self._poll_causes, client)
+                nursery.start_soon(self._print_periodically)
                 yield
                 nursery.cancel_scope.shield = True  # The block has ended, so no timeout may fail it now.
                 nursery.cancel_scope.cancel()
         except BaseExceptionGroup as group:
-            error = leaf(group)
+            error = pick_main_error(group)
             raise error from error.__cause__
 
-    async def _keep_telling(self) -> None:
+    async def _print_periodically(self) -> None:
         while True:
-            await trio.sleep(TELL_S)
-            self.tell()
+            await trio.sleep(REPORT_INTERVAL_S)
+            self.print_new()
 
-    async def _look(self, client: Client) -> None:
-        await trio.sleep(FIRST_LOOK_S)
+    async def _poll_causes(self, client: Client) -> None:
+        await trio.sleep(FIRST_POLL_S)
         # Imported late, so that quick commands start faster.
-        from quorate.ops.commands.cluster.condition import Condition
+        from quorate.ops.commands.cluster.condition import HealthCheck
 
-        condition = Condition(client, _ask_none)
+        condition = HealthCheck(client, _skip_direct_queries)
         while True:
             try:
-                verdict = await condition.ask(await status_of(client), ANSWER_S)
+                verdict = await condition.ask(await status_of(client), ANSWER_TIMEOUT_S)
             # Ignore it: the command either gets the same error itself, or is not affected.
             except QuorateError:
                 verdict = {}
             self._latest = verdict.get("awaited", [])[:CAUSES_MAX]
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
 
-async def _ask_none(nodes: Sequence[Node]) -> dict[int, NodeStatus]:
+async def _skip_direct_queries(nodes: Sequence[Node]) -> dict[int, NodeStatus]:
     """Returns no statuses instead of asking nodes directly. Another client would read the credentials again,
     which fails if they came from a pipe."""
     return {}

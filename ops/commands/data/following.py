@@ -13,23 +13,23 @@ from typing import Annotated, Any, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix, Revision, read_by
-from quorate.ops.cli.common import DEFAULTS, CommonOptions, cancel_when_ended
+from quorate.ops.cli.common import DEFAULTS, CommonOptions, cancel_on_signal
 from quorate.ops.cli.exits import CONDITION, DONE, INTERRUPTED, UsageError
-from quorate.ops.cli.output import Live, LiveWriter, Row, tell_position
+from quorate.ops.cli.output import Live, LiveWriter, Row, print_position
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import parse_position, show
 from quorate.ops.commands.data.typed import Commands
 from quorate.primitives.handles.watching import Watch
-from quorate.primitives.registry import handle as handle_class
+from quorate.primitives.registry import load_handle_class as handle_class
 from quorate.primitives.wire.position import Position
 
 PositionOption = Annotated[Position, read_by(parse_position, "POSITION")]
 
-_EVENT: Final = ("kind", "key", "value", "previous", "revision")
+_EVENT_COLUMNS: Final = ("kind", "key", "value", "previous", "revision")
 _KIND_WIDTH: Final = 8
 
 
-async def until_ended(
+async def consume_rows(
     common: CommonOptions,
     rows: AsyncGenerator[Row, None],
     take: Callable[[Row], Awaitable[None]],
@@ -39,34 +39,34 @@ async def until_ended(
     """Calls ``take`` with each row. Stops after ``count`` rows, on a signal, at the timeout, or at the end of
     ``rows``. Returns the exit code: the timeout is an error only if ``count`` is given and fewer rows
     arrived."""
-    ended: list[int] = []
-    left = math.inf if count is None else count
+    received_signals: list[int] = []
+    rows_left = math.inf if count is None else count
     async with trio.open_nursery() as nursery:
         scope = nursery.cancel_scope
         if common.timeout is not None:
             scope.deadline = trio.current_time() + common.timeout
-        await nursery.start(cancel_when_ended, scope, ended, signal.SIGINT)
+        await nursery.start(cancel_on_signal, scope, received_signals, signal.SIGINT)
         async with aclosing(rows):
             async for row in rows:
                 await take(row)
-                left -= 1
-                if left <= 0:
+                rows_left -= 1
+                if rows_left <= 0:
                     break
         scope.cancel()
-    if ended:
-        return INTERRUPTED if ended[0] == signal.SIGINT else 128 + ended[0]
-    return DONE if count is None or left <= 0 else CONDITION
+    if received_signals:
+        return INTERRUPTED if received_signals[0] == signal.SIGINT else 128 + received_signals[0]
+    return DONE if count is None or rows_left <= 0 else CONDITION
 
 
 async def follow(
     common: CommonOptions, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
 ) -> int:
-    """Prints ``rows`` as they arrive, until :func:`until_ended` stops. Returns the exit code."""
+    """Prints ``rows`` as they arrive, until :func:`consume_rows` stops. Returns the exit code."""
     with LiveWriter(common.write, live) as writer:
-        return await until_ended(common, rows, writer.write, count=count)
+        return await consume_rows(common, rows, writer.write, count=count)
 
 
-_HELP: Final = """Print changes as they happen, until interrupted.
+_WATCH_HELP: Final = """Print changes as they happen, until interrupted.
 
 On exit, it prints its position to standard error. Pass that to --position to continue.
 
@@ -102,9 +102,9 @@ def declare_watch(
     """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
     ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the previous values without
     ``--previous``."""
-    opens: Any = handle_class(commands.type)
-    has_previous = "previous" in signature(opens.watch).parameters
-    has_revisions = "revision" in signature(opens.watch).parameters
+    handle_type: Any = handle_class(commands.type)
+    has_previous = "previous" in signature(handle_type.watch).parameters
+    has_revisions = "revision" in signature(handle_type.watch).parameters
 
     async def watch(
         handle: Any,
@@ -122,15 +122,17 @@ def declare_watch(
     ) -> int:
         if type(prefix) is int:
             raise UsageError("--prefix does not work with integers; use --key")
-        chosen = {"key": key, "prefix": prefix} if keyed else {"path": path} if has_paths else {}
-        listing = {"initial": initial} if listed else {}
+        filter_options = {"key": key, "prefix": prefix} if keyed else {"path": path} if has_paths else {}
+        initial_option = {"initial": initial} if listed else {}
         previous = previous or always_previous
-        replaced = {"previous": previous} if has_previous else {}
-        after = {"revision": revision} if has_revisions else {}
-        opened = handle.watch(position=position, **after, **replaced, **chosen, **listing)
-        return await _watch(opened, common, count, previous=previous)
+        previous_option = {"previous": previous} if has_previous else {}
+        revision_option = {"revision": revision} if has_revisions else {}
+        event_watch = handle.watch(
+            position=position, **revision_option, **previous_option, **filter_options, **initial_option
+        )
+        return await _print_events(event_watch, common, count, previous=previous)
 
-    missing = [
+    unsupported = [
         name
         for name, has in (
             ("key", keyed),
@@ -142,35 +144,39 @@ def declare_watch(
         )
         if not has
     ]
-    declared = signature(watch)
-    kept = [one for name, one in declared.parameters.items() if name not in missing]
-    watch.__signature__ = declared.replace(parameters=kept)  # type: ignore[attr-defined]
-    watch.__doc__ = _HELP
+    full_signature = signature(watch)
+    parameters = [one for name, one in full_signature.parameters.items() if name not in unsupported]
+    watch.__signature__ = full_signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+    watch.__doc__ = _WATCH_HELP
     commands.follow(watch)
 
 
-async def _watch(opened: Watch, common: CommonOptions, count: int | None, *, previous: bool) -> int:
-    columns = _EVENT if previous else tuple(column for column in _EVENT if column != "previous")
-    async with opened as events:
+async def _print_events(watch: Watch, common: CommonOptions, count: int | None, *, previous: bool) -> int:
+    columns = (
+        _EVENT_COLUMNS if previous else tuple(column for column in _EVENT_COLUMNS if column != "previous")
+    )
+    async with watch as events:
         try:
-            return await follow(common, Live(_line, columns), _told(events, previous), count=count)
+            return await follow(
+                common, Live(_format_event, columns), _event_rows(events, previous), count=count
+            )
         finally:
-            tell_position(events.position)
+            print_position(events.position)
 
 
-async def _told(events: Watch, previous: bool) -> AsyncGenerator[Row, None]:
+async def _event_rows(events: Watch, with_previous: bool) -> AsyncGenerator[Row, None]:
     async for event in events:
         value: Any = event.value
         if is_dataclass(value) and not isinstance(value, type):
             value = asdict(value)
         row = {"kind": event.kind, "key": event.key, "value": value}
-        if previous:
+        if with_previous:
             row["previous"] = event.previous
         position = events.position
         yield {**row, "revision": event.revision, "position": None if position is None else str(position)}
 
 
-def _line(row: Row) -> str:
+def _format_event(row: Row) -> str:
     parts = [f"{row['kind']:{_KIND_WIDTH}}"]
     if row["key"] is not None:
         parts.append(show(row["key"]))

@@ -33,7 +33,7 @@ from typing import Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, NamespaceName
-from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, CommonOptions, following, reading
+from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, CommonOptions, connect_to_follow, connect_to_read
 from quorate.ops.cli.confirming import can_ask, confirm
 from quorate.ops.cli.exits import (
     DONE,
@@ -67,7 +67,7 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
 
     The numbers may be inexact while slots move. The command needs the right to read everything.
     """
-    async with reading(common) as client:
+    async with connect_to_read(common) as client:
         rows = [{"namespace": one.name, "primitives": one.primitives} async for one in client.namespaces()]
     write_rows(common.write, _COLUMNS, rows)
     return DONE
@@ -98,26 +98,26 @@ async def delete(
     yes
         Do not ask for confirmation.
     """
-    space = _chosen(namespace, default)
-    shown = f"the namespace {space!r}" if space else "the default namespace"
-    asks = not yes and can_ask()
-    async with reading(common) as client:
-        count = await _count(client, space, COUNTED_MAX + 1 if asks else 1)
+    target = _choose_namespace(namespace, default)
+    label = f"the namespace {target!r}" if target else "the default namespace"
+    should_ask = not yes and can_ask()
+    async with connect_to_read(common) as client:
+        count = await _count_primitives(client, target, COUNTED_MAX + 1 if should_ask else 1)
     if not count:
-        notice(f"{shown} has no primitives; `quorate namespace ls` lists those that have")
-        return await write_result(common.write, Answer({"namespace": space, "deleted": 0}, "0", NOT_FOUND))
-    if asks:
-        amount = f"more than {COUNTED_MAX:,} primitives" if count > COUNTED_MAX else _primitives(count)
-        confirm(f"Delete {shown} and everything in it ({amount})?")
-    async with following(common) as client:
-        deleted = await _delete(client, common, space)
+        notice(f"{label} has no primitives; `quorate namespace ls` lists those that have")
+        return await write_result(common.write, Answer({"namespace": target, "deleted": 0}, "0", NOT_FOUND))
+    if should_ask:
+        amount = f"more than {COUNTED_MAX:,} primitives" if count > COUNTED_MAX else _format_count(count)
+        confirm(f"Delete {label} and everything in it ({amount})?")
+    async with connect_to_follow(common) as client:
+        deleted = await _delete_primitives(client, common, target)
         with trio.move_on_after(common.limit_s):
-            if await _count(client, space, 1):
-                notice(f"{shown} has primitives again: stop the programs that use it, and delete it again")
-    return await write_result(common.write, Answer({"namespace": space, "deleted": deleted}, str(deleted)))
+            if await _count_primitives(client, target, 1):
+                notice(f"{label} has primitives again: stop the programs that use it, and delete it again")
+    return await write_result(common.write, Answer({"namespace": target, "deleted": deleted}, str(deleted)))
 
 
-def _chosen(namespace: str | None, default: bool) -> str:
+def _choose_namespace(namespace: str | None, default: bool) -> str:
     """Returns the namespace to delete. An empty name, which may come from an unset shell variable, raises
     UsageError instead of selecting the default namespace."""
     if default:
@@ -130,15 +130,15 @@ def _chosen(namespace: str | None, default: bool) -> str:
         return check_namespace(namespace)
 
 
-def _primitives(count: int) -> str:
+def _format_count(count: int) -> str:
     return f"{count:,} primitive{'' if count == 1 else 's'}"
 
 
-async def _count(client: Client, namespace: str, limit: int) -> int:
+async def _count_primitives(client: Client, namespace: str, limit: int) -> int:
     return len([one async for one in first(client.primitives(namespace=namespace), limit)])
 
 
-async def _delete(client: Client, common: CommonOptions, namespace: str) -> int:
+async def _delete_primitives(client: Client, common: CommonOptions, namespace: str) -> int:
     """Deletes the namespace's primitives, and returns how many. If it fails or is interrupted, it reports how
     many it has deleted."""
     deleted = 0
@@ -153,7 +153,7 @@ async def _delete(client: Client, common: CommonOptions, namespace: str) -> int:
             scope.deadline = trio.current_time() + common.limit_s
 
     def unfinished() -> str:
-        return f"at least {_primitives(deleted)} deleted; the same command deletes the rest"
+        return f"at least {_format_count(deleted)} deleted; the same command deletes the rest"
 
     try:
         with Progress("primitives deleted", guesses=False) as progress, scope:

@@ -11,7 +11,7 @@ from quorate.ops.cli.output import Answer, Row, Rows, answer_in_columns, answer_
 from quorate.ops.commands.data.typed import Commands, Option
 from quorate.primitives.handles.ranges import Page
 
-TOGETHER: Final = (
+SORTED_CREATE_OPTIONS: Final = (
     Option(
         "partitions",
         Positive | None,
@@ -24,7 +24,7 @@ TOGETHER: Final = (
 """Options for creating a sorted primitive."""
 
 
-def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], Row]) -> None:
+def declare_sorted_commands(commands: Commands[Any], things: str, shown: Callable[[Any], Row]) -> None:
     """Adds the commands that depend on order: list, count, remove a range, and pop. ``things`` names the
     items in help texts, such as "entries". ``shown`` converts an item to a row."""
 

@@ -25,7 +25,7 @@ from quorate.ops.cli.output import Format, write_record
 from quorate.ops.cli.program import App, Parameter
 
 if TYPE_CHECKING:
-    from quorate.ops.nodes.issuing import Issued
+    from quorate.ops.nodes.issuing import IssuedCertificate
 
 app: Final = App("cert", help="Certificates for TLS: create a CA, issue, revoke.")
 
@@ -62,7 +62,7 @@ def ca(
     """
     from quorate.ops.nodes.issuing import create_ca
 
-    return _show(write, create_ca(directory, _checked(days), force=force))
+    return _print_issued(write, create_ca(directory, _check_days(days), force=force))
 
 
 @app.command
@@ -96,7 +96,7 @@ def node(
     """
     from quorate.ops.nodes.issuing import create_node
 
-    return _show(write, create_node(directory, name, tuple(host), _checked(days), force=force))
+    return _print_issued(write, create_node(directory, name, tuple(host), _check_days(days), force=force))
 
 
 @app.command
@@ -126,7 +126,7 @@ def client(
     """
     from quorate.ops.nodes.issuing import create_client
 
-    return _show(write, create_client(directory, name, _checked(days), force=force))
+    return _print_issued(write, create_client(directory, name, _check_days(days), force=force))
 
 
 @app.command
@@ -163,13 +163,13 @@ def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat =
     return DONE
 
 
-def _checked(days: int) -> int:
+def _check_days(days: int) -> int:
     if not 1 <= days <= _DAYS_MAX:
         raise UsageError(f"--days {days}: expected a number from 1 to {_DAYS_MAX}")
     return days
 
 
-def _show(write: Format, issued: Issued) -> int:
+def _print_issued(write: Format, issued: IssuedCertificate) -> int:
     write_record(
         write,
         {

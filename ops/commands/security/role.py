@@ -13,30 +13,36 @@ from __future__ import annotations
 from functools import partial
 from typing import Annotated, Final, Literal
 
-from quorate.ops.cli.access_lists import access_rows
-from quorate.ops.cli.arguments import FILLED, RoleName
+from quorate.ops.cli.access_lists import fetch_access_rows
+from quorate.ops.cli.arguments import NON_EMPTY, RoleName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
 from quorate.ops.cli.exits import DONE, done_if, notice
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
 from quorate.ops.cli.program import App, Group, Parameter
 from quorate.ops.commands.cluster.waits import changing, reading
-from quorate.primitives.wire.together import SEPARATOR, shown_name
+from quorate.primitives.wire.together import SEPARATOR, format_name
 from quorate.router.wire.answers import RoleRight
 
 app: Final = App("role", help="Roles: what users may read, write and administer.")
 
-_NAMES: Final = Group("Names", help="at most one", exclusive=True, sort_key=10)
+_NAME_OPTIONS: Final = Group("Names", help="at most one", exclusive=True, sort_key=10)
 
 
-def _space(namespace: str | None) -> str:
+def _format_namespace(namespace: str | None) -> str:
     return "(all)" if namespace is None else namespace or "(default)"
 
 
-def _any(value: str | None) -> str:
+def _format_type(value: str | None) -> str:
     return "(all)" if value is None else value
 
 
-_RIGHTS: Final = ("role", "right", Column("namespace", _space), Column("type", _any), Column("names"))
+_RIGHT_COLUMNS: Final = (
+    "role",
+    "right",
+    Column("namespace", _format_namespace),
+    Column("type", _format_type),
+    Column("names"),
+)
 
 
 @app.command
@@ -46,10 +52,10 @@ async def set_(
     /,
     *,
     namespace: str | None = None,
-    type: Annotated[str | None, FILLED] = None,
-    prefix: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
-    name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
-    together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None,
+    type: Annotated[str | None, NON_EMPTY] = None,
+    prefix: Annotated[str | None, NON_EMPTY, Parameter(group=_NAME_OPTIONS)] = None,
+    name: Annotated[str | None, NON_EMPTY, Parameter(group=_NAME_OPTIONS)] = None,
+    together: Annotated[str | None, NON_EMPTY, Parameter(metavar="KEY")] = None,
     common: CommonOptions = DEFAULTS,
 ) -> int:
     """Grant a right to a role. Without options it applies to everything; each option narrows it.
@@ -97,16 +103,16 @@ async def set_(
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List the rights of all roles. A role without rights has one row with the right none."""
     async with reading(common) as client:
-        rights = await access_rows(partial(administer, client), "roles")
-    write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in rights])
+        rights = await fetch_access_rows(partial(administer, client), "roles")
+    write_rows(common.write, _RIGHT_COLUMNS, [{**one, "names": _format_names(one)} for one in rights])
     return DONE
 
 
-def _names(right: RoleRight) -> str:
+def _format_names(right: RoleRight) -> str:
     name = right["name"]
     if name is None:
         name = f"{right['prefix']}…" if right["prefix"] else "(all)"
-    return shown_name(name) if SEPARATOR in name else name
+    return format_name(name) if SEPARATOR in name else name
 
 
 @app.command

@@ -13,25 +13,25 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.ops.cli.access_lists import access_rows
+from quorate.ops.cli.access_lists import fetch_access_rows
 from quorate.ops.cli.arguments import Seconds, TokenId, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if, trying_to
 from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.waits import changing, reading
-from quorate.ops.commands.security.user import withdraw
-from quorate.router.tokens import HEAD
+from quorate.ops.commands.security.user import run_access_change
+from quorate.router.tokens import TOKEN_PREFIX
 from quorate.router.wire.answers import AccessPage
 
 app: Final = App("token", help="Tokens that authenticate clients: create, list, revoke.")
 _YEAR_10000_S: Final = 253_402_300_800
-_SENT_S_MAX: Final = 1 << 62
+_EXPIRY_S_MAX: Final = 1 << 62
 """Later expiry times are capped at this value, so that they can be sent. The cluster then refuses them with a
 clear error."""
 
 
-def _date(seconds: int | None) -> str:
+def _format_date(seconds: int | None) -> str:
     if seconds is None:
         return "never"
     if seconds >= _YEAR_10000_S:
@@ -39,12 +39,18 @@ def _date(seconds: int | None) -> str:
     return datetime.fromtimestamp(seconds, UTC).date().isoformat()
 
 
-def _end(seconds: int | None) -> str:
-    is_over = seconds is not None and seconds <= time.time()
-    return f"{_date(seconds)} (over)" if is_over else _date(seconds)
+def _format_expiry(seconds: int | None) -> str:
+    is_expired = seconds is not None and seconds <= time.time()
+    return f"{_format_date(seconds)} (over)" if is_expired else _format_date(seconds)
 
 
-_TOKENS: Final = ("id", "user", Column("created", _date), Column("expires", _end), "note")
+_TOKEN_COLUMNS: Final = (
+    "id",
+    "user",
+    Column("created", _format_date),
+    Column("expires", _format_expiry),
+    "note",
+)
 
 
 @app.command
@@ -76,13 +82,13 @@ async def create(
     from quorate.ops.nodes.new_tokens import new_token
 
     text, token = new_token(user, note)
-    ends = [] if expires is None else [min(token.created_s + math.ceil(expires), _SENT_S_MAX)]
+    expiry_argument = [] if expires is None else [min(token.created_s + math.ceil(expires), _EXPIRY_S_MAX)]
     if file is not None:
         # Write the file first, so that a failed write leaves no token in the cluster whose secret is lost.
-        _write(file, text)
+        _write_token_file(file, text)
     try:
         async with changing(common) as client:
-            await administer(client, "token-add", *token, *ends)
+            await administer(client, "token-add", *token, *expiry_argument)
     except BaseException:
         if file is not None:
             file.unlink(missing_ok=True)  # noqa: ASYNC240 - a cancelled task could not await it
@@ -93,18 +99,20 @@ async def create(
     return await write_result(common.write, Answer({**record, "file": str(file)}, token.id))
 
 
-def _write(file: Path, token: str) -> None:
+def _write_token_file(file: Path, token: str) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
-    with trying_to(f"create {file}"), open(os.open(file, flags, 0o600), "w", encoding="utf-8") as new:
-        new.write(f"{token}\n")
+    with trying_to(f"create {file}"), open(os.open(file, flags, 0o600), "w", encoding="utf-8") as stream:
+        stream.write(f"{token}\n")
 
 
 @app.command
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List tokens by their ids, which are the part of a token between its two underscores."""
     async with reading(common) as client:
-        tokens = await access_rows(partial(administer, client), "tokens")
-    write_rows(common.write, _TOKENS, sorted(tokens, key=lambda token: (token["user"], token["created"])))
+        tokens = await fetch_access_rows(partial(administer, client), "tokens")
+    write_rows(
+        common.write, _TOKEN_COLUMNS, sorted(tokens, key=lambda token: (token["user"], token["created"]))
+    )
     return DONE
 
 
@@ -120,13 +128,13 @@ async def revoke(id: TokenId, /, *, common: CommonOptions = DEFAULTS) -> int:
         The token's id.
     """
     # Don't send a whole token: error messages and the audit log would show its secret.
-    if id.startswith(f"{HEAD}_"):
+    if id.startswith(f"{TOKEN_PREFIX}_"):
         text = "that is a whole token: give its id, which is the part between the first two underscores"
         raise Failure(text, NOT_FOUND)
 
     def own(access: AccessPage) -> Row | None:
         return {"id": id, "user": access["you"], "revoked": True} if access["your_token"] == id else None
 
-    answer = await withdraw(common, own, "token-revoke", id)
+    answer = await run_access_change(common, own, "token-revoke", id)
     code = done_if(answer["revoked"], f"there is no token {id!r}; `quorate token ls` lists the ids")
     return await write_result(common.write, Answer(answer, code=code))

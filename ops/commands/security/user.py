@@ -24,7 +24,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorate.ops.cli.access_lists import access_rows, access_summary
+from quorate.ops.cli.access_lists import fetch_access_rows, fetch_access_summary
 from quorate.ops.cli.arguments import RoleName, UserName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
 from quorate.ops.cli.exits import DONE, done_if
@@ -36,10 +36,10 @@ from quorate.router.wire.answers import AccessPage
 
 app: Final = App("user", help="Users: create, list, remove, and give them roles.")
 
-_USERS: Final = ("name", Column("roles"), Column("tokens"))
+_USER_COLUMNS: Final = ("name", Column("roles"), Column("tokens"))
 
 
-async def withdraw(
+async def run_access_change(
     common: CommonOptions, own_answer: Callable[[AccessPage], Row | None], operation: str, *arguments: object
 ) -> Row:
     """Runs an operation that may take away the caller's own right to administer, and returns its answer.
@@ -50,18 +50,18 @@ async def withdraw(
     cases, or None if the change concerns another user.
     """
     async with changing(common) as client:
-        access = await access_summary(partial(administer, client))
-        own = own_answer(access)
+        access = await fetch_access_summary(partial(administer, client))
+        expected_answer = own_answer(access)
         try:
             answer: Row = await administer(client, operation, *arguments)
         except PermissionDenied:
-            if own is None:
+            if expected_answer is None:
                 raise
-            return own
-    return own if own is not None and access["on"] else answer
+            return expected_answer
+    return expected_answer if expected_answer is not None and access["on"] else answer
 
 
-def _if_own(name: str, answer: Row, access: AccessPage) -> Row | None:
+def _answer_if_caller(name: str, answer: Row, access: AccessPage) -> Row | None:
     return answer if access["you"] == name else None
 
 
@@ -79,8 +79,10 @@ async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAU
     role
         The user's roles; see `quorate role`. The role admin always exists, and permits everything.
     """
-    own = {"name": name, "roles": list(dict.fromkeys(role))}
-    user = await withdraw(common, partial(_if_own, name, own), "user-set", name, list(role))
+    expected_answer = {"name": name, "roles": list(dict.fromkeys(role))}
+    user = await run_access_change(
+        common, partial(_answer_if_caller, name, expected_answer), "user-set", name, list(role)
+    )
     roles = ", ".join(user["roles"]) or "no roles"
     return await write_result(common.write, Answer(user, f"{user['name']}: {roles}"))
 
@@ -89,8 +91,8 @@ async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAU
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
     """List users with their roles, and how many tokens they have."""
     async with reading(common) as client:
-        users = await access_rows(partial(administer, client), "users")
-    write_rows(common.write, _USERS, users)
+        users = await fetch_access_rows(partial(administer, client), "users")
+    write_rows(common.write, _USER_COLUMNS, users)
     return DONE
 
 
@@ -105,7 +107,9 @@ async def remove(name: UserName, /, *, common: CommonOptions = DEFAULTS) -> int:
     name
         The user's name.
     """
-    own = {"name": name, "removed": True}
-    answer = await withdraw(common, partial(_if_own, name, own), "user-remove", name)
+    expected_answer = {"name": name, "removed": True}
+    answer = await run_access_change(
+        common, partial(_answer_if_caller, name, expected_answer), "user-remove", name
+    )
     code = done_if(answer["removed"], f"there is no user {name!r}; `quorate user ls` lists them")
     return await write_result(common.write, Answer(answer, code=code))

@@ -12,21 +12,21 @@ import msgspec
 from quorate.bench.load.runs.adding import add_runs
 from quorate.bench.load.runs.compare import (
     THRESHOLD,
-    Compared,
     Comparison,
+    FigureComparison,
     Unmatched,
     Verdict,
     compare_runs,
     compare_subjects,
-    counts,
+    format_verdict_counts,
 )
 from quorate.bench.load.runs.medians import FAILED_REPEATS, FAILURE_FIGURES, THROUGHPUT, Spread
 from quorate.bench.load.runs.merging import BASE, merge
 from quorate.bench.load.runs.ratios import REPEATS_MIN
-from quorate.bench.load.runs.results import Run, Shape, keep_json, read
+from quorate.bench.load.runs.results import Run, Shape, read_run, save_json
 from quorate.bench.load.runs.shapes import describe_loads
-from quorate.bench.load.runs.summary import format_figure, show_here
-from quorate.bench.load.targets.capacity import conclusions
+from quorate.bench.load.runs.summary import format_figure, print_summary
+from quorate.bench.load.targets.capacity import describe_searches
 from quorate.ops.cli.arguments import Flag, GlobalFormat, OutputFile, read_by
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import (
@@ -41,14 +41,14 @@ from quorate.ops.cli.output import (
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.tables import printable
-from quorate.router.extras import how_to_add
+from quorate.router.extras import format_install_hint
 
-NAMED: Final = 3
+WORSE_LISTED_MAX: Final = 3
 """The most worsened measurements that the final error message lists."""
 _CHANGED: Final = (Verdict.BETTER, Verdict.WORSE)
 
 
-def _part(text: str) -> float:
+def _parse_percent(text: str) -> float:
     """Parses a percentage such as ``5%`` into a fraction such as 0.05. Raises ValueError."""
     try:
         number = float(text.removesuffix("%")) / 100
@@ -59,11 +59,11 @@ def _part(text: str) -> float:
     return number
 
 
-def _percent(part: float) -> str:
-    return f"{100 * part:g}%"
+def _format_percent(fraction: float) -> str:
+    return f"{100 * fraction:g}%"
 
 
-Percentage = Annotated[float, read_by(_part, "N%"), Parameter(show_default=_percent)]
+Percentage = Annotated[float, read_by(_parse_percent, "N%"), Parameter(show_default=_format_percent)]
 
 
 def compare(
@@ -96,20 +96,22 @@ def compare(
         Output format.
     """
     if new is not None and base is None:
-        runs = {old: _read(old), new: _read(new)}
-        found = compare_runs(runs[old], runs[new], threshold)
+        runs = {old: _read_run(old), new: _read_run(new)}
+        comparison = compare_runs(runs[old], runs[new], threshold)
     elif base is not None and new is None:
-        runs = {old: _read(old)}
+        runs = {old: _read_run(old)}
         _check_base([runs[old]], base)
-        found = compare_subjects(runs[old], base, threshold)
+        comparison = compare_subjects(runs[old], base, threshold)
     else:
         raise UsageError("give two runs, or one run and --base SUBJECT")
-    loads = describe_loads([*(line.shape for line in found.lines), *(one.shape for one in found.alone)])
-    _show(write, found, loads, changed, base)
+    loads = describe_loads(
+        [*(line.shape for line in comparison.lines), *(one.shape for one in comparison.alone)]
+    )
+    _print_comparison(write, comparison, loads, changed, base)
     for file, run in runs.items():
-        for conclusion in conclusions(run):
+        for conclusion in describe_searches(run):
             notice(printable(f"{file}: {conclusion}"))
-    return _judged(found, loads, base)
+    return _check_comparison(comparison, loads, base)
 
 
 def report(*runs: Path, output: OutputFile = None, base: str | None = None) -> int:
@@ -126,17 +128,17 @@ def report(*runs: Path, output: OutputFile = None, base: str | None = None) -> i
     """
     if not runs:
         raise UsageError("give a results file of quorate bench run")
-    kept = [_read(file) for file in runs]
-    if not any(run.measurements or run.failed for run in kept):
+    saved_runs = [_read_run(file) for file in runs]
+    if not any(run.measurements or run.failed for run in saved_runs):
         raise Failure(printable(f"{runs[0]}: it has no results"), USAGE)
     if base is not None:
-        _check_base(kept, base)
+        _check_base(saved_runs, base)
     if output is None:
-        show_here(kept, base or BASE)
+        print_summary(saved_runs, base or BASE)
     elif output.exists() and any(output.samefile(file) for file in runs):
         raise UsageError(printable(f"--output {output} is one of the runs; choose another file for the page"))
     else:
-        _write_page(kept, output, base or BASE)
+        _write_page(saved_runs, output, base or BASE)
     return DONE
 
 
@@ -156,23 +158,23 @@ def merge_hosts(*runs: Path, output: OutputFile = None) -> int:
     if len(runs) < 2:
         raise UsageError("give at least two results files, one from each host")
     try:
-        total = add_runs([_read(file) for file in runs])
+        total = add_runs([_read_run(file) for file in runs])
     except ValueError as error:
         raise Failure(printable(str(error)), USAGE) from None
     except ModuleNotFoundError:
-        raise Failure(f"merging needs the package hdrhistogram; {how_to_add('bench')}") from None
+        raise Failure(f"merging needs the package hdrhistogram; {format_install_hint('bench')}") from None
     if output is not None:
         if output.exists() and any(output.samefile(file) for file in runs):
             raise UsageError(printable(f"--output {output} is one of the runs; choose another file"))
         check_writable(output, "the results file")
-        keep_json(output, total)
-    show_here([total], total.measurements[0].subject)
+        save_json(output, total)
+    print_summary([total], total.measurements[0].subject)
     return DONE
 
 
-def _read(file: Path) -> Run:
+def _read_run(file: Path) -> Run:
     try:
-        return read(file)
+        return read_run(file)
     except ValueError as error:
         raise Failure(printable(str(error)), USAGE) from None
     except OSError as error:
@@ -180,51 +182,51 @@ def _read(file: Path) -> Run:
 
 
 def _check_base(runs: list[Run], base: str) -> None:
-    known = dict.fromkeys(one.subject for run in runs for one in run.measurements)
-    known |= dict.fromkeys(one.subject for run in runs for one in run.failed)
-    if base not in known:
-        having = ", ".join(known) or "no system"
-        raise UsageError(printable(f"--base {base}: there are only results for {having}"))
+    known_subjects = dict.fromkeys(one.subject for run in runs for one in run.measurements)
+    known_subjects |= dict.fromkeys(one.subject for run in runs for one in run.failed)
+    if base not in known_subjects:
+        subject_names = ", ".join(known_subjects) or "no system"
+        raise UsageError(printable(f"--base {base}: there are only results for {subject_names}"))
 
 
-def _judged(found: Comparison, loads: Mapping[Shape, str], base: str | None) -> int:
+def _check_comparison(comparison: Comparison, loads: Mapping[Shape, str], base: str | None) -> int:
     """Returns the exit code of a comparison. Raises Failure if there is nothing to compare, or if a
     measurement is worse."""
-    worse = found.of(Verdict.WORSE)
-    if not worse and all(line.figure == FAILED_REPEATS for line in found.lines):
+    worse = comparison.with_verdict(Verdict.WORSE)
+    if not worse and all(line.figure == FAILED_REPEATS for line in comparison.lines):
         raise Failure("there is nothing to compare: the two sides have no figure in common", FAILED)
     if worse:
         worse.sort(key=lambda line: line.figure not in FAILURE_FIGURES)
-        names = [_named(line, loads[line.shape], base) for line in worse[:NAMED]]
-        names += [f"and {len(worse) - NAMED} more"] if len(worse) > NAMED else []
-        message = f"{len(worse)} of {len(found.lines)} figures are worse: {'; '.join(names)}"
+        names = [_describe_change(line, loads[line.shape], base) for line in worse[:WORSE_LISTED_MAX]]
+        names += [f"and {len(worse) - WORSE_LISTED_MAX} more"] if len(worse) > WORSE_LISTED_MAX else []
+        message = f"{len(worse)} of {len(comparison.lines)} figures are worse: {'; '.join(names)}"
         raise Failure(printable(message), FAILED)
-    if few := len(found.of(Verdict.TOO_FEW)):
-        need = f"no verdict with fewer than {REPEATS_MIN} repeats on each side"
-        notice(f"{few} of {len(found.lines)} figures: {need}")
+    if too_few_count := len(comparison.with_verdict(Verdict.TOO_FEW)):
+        reason = f"no verdict with fewer than {REPEATS_MIN} repeats on each side"
+        notice(f"{too_few_count} of {len(comparison.lines)} figures: {reason}")
     return DONE
 
 
-def _named(line: Compared, load: str, base: str | None) -> str:
-    who = line.subject if base is None else f"{base} beside {line.subject}"
-    return f"{who}, {line.shape.workload}, {load}: {line.figure} {_change(line.change)}"
+def _describe_change(line: FigureComparison, load: str, base: str | None) -> str:
+    subjects = line.subject if base is None else f"{base} beside {line.subject}"
+    return f"{subjects}, {line.shape.workload}, {load}: {line.figure} {_format_change(line.change)}"
 
 
-def _change(part: float | None) -> str:
-    return "from 0" if part is None else f"{100 * part:+.1f} %"
+def _format_change(fraction: float | None) -> str:
+    return "from 0" if fraction is None else f"{100 * fraction:+.1f} %"
 
 
 def _write_page(runs: list[Run], output: Path, base: str) -> None:
     """Renders the HTML report, which takes a few seconds, and saves it to ``output``."""
     check_writable(output)
     try:
-        from quorate.bench.load.runs.page import page
+        from quorate.bench.load.runs.page import render_page
     except ModuleNotFoundError as error:
         raise Failure(f"plots need {error.name}: install quorate with its extra 'bench'") from None
     merged = merge(runs, base)
     with Progress("workloads drawn", len(merged.workloads)) as progress:
         try:
-            text = page(merged, progress.advance)
+            text = render_page(merged, progress.advance)
         except ValueError as error:
             raise Failure(printable(str(error)), USAGE) from None
     output.write_text(text, encoding="utf-8", errors="backslashreplace")
@@ -234,87 +236,95 @@ def _write_page(runs: list[Run], output: Path, base: str) -> None:
 # --- Output of compare --------------------------------------------------------------------------------
 
 
-def _show(
-    format: Format, found: Comparison, loads: Mapping[Shape, str], changed: bool, base: str | None
+def _print_comparison(
+    format: Format, comparison: Comparison, loads: Mapping[Shape, str], only_changed: bool, base: str | None
 ) -> None:
-    rows = [_row(line, loads[line.shape]) for line in found.lines]
+    rows = [_comparison_row(line, loads[line.shape]) for line in comparison.lines]
     if format in ("json", "jsonl"):
-        verdicts = {str(verdict): len(found.of(verdict)) for verdict in Verdict}
-        alone = [msgspec.to_builtins(one) for one in found.alone]
-        whole = {"verdicts": verdicts, "notes": found.notes, "figures": rows, "alone": alone}
-        write_answer(format, {**whole, "confidence": found.confidence})
+        verdicts = {str(verdict): len(comparison.with_verdict(verdict)) for verdict in Verdict}
+        unmatched = [msgspec.to_builtins(one) for one in comparison.alone]
+        record = {"verdicts": verdicts, "notes": comparison.notes, "figures": rows, "alone": unmatched}
+        write_answer(format, {**record, "confidence": comparison.confidence})
         return
     write_rows(
         format,
-        _columns(base, found.confidence),
-        [row for row in rows if not changed or row["verdict"] in _CHANGED],
+        _columns(base, comparison.confidence),
+        [row for row in rows if not only_changed or row["verdict"] in _CHANGED],
     )
     if format == "table":
-        for text in (*_alone(found.alone, loads), *found.notes, counts(found)):
+        for text in (
+            *_describe_unmatched(comparison.alone, loads),
+            *comparison.notes,
+            format_verdict_counts(comparison),
+        ):
             write_line(printable(text))
 
 
-def _row(line: Compared, load: str) -> dict[str, Any]:
+def _comparison_row(line: FigureComparison, load: str) -> dict[str, Any]:
     return {
         "subject": line.subject,
         "workload": line.shape.workload,
         "load": load,
         "shape": msgspec.to_builtins(line.shape),
         "figure": line.figure,
-        "old": _side(line.figure, line.old),
-        "new": _side(line.figure, line.new),
+        "old": _summarize_spread(line.figure, line.old),
+        "new": _summarize_spread(line.figure, line.new),
         "change": line.change,
         "ratio": line.ratio and {"times": line.ratio.times, "interval": line.ratio.interval},
         "verdict": str(line.verdict),
     }
 
 
-def _side(figure: str, spread: Spread) -> dict[str, Any]:
-    ends = {"median": spread.median, "low": spread.low, "high": spread.high}
+def _summarize_spread(figure: str, spread: Spread) -> dict[str, Any]:
+    summary = {"median": spread.median, "low": spread.low, "high": spread.high}
     if figure in FAILURE_FIGURES:
-        ends["mean"] = spread.mean
-    return {**ends, "repeats": len(spread.values)}
+        summary["mean"] = spread.mean
+    return {**summary, "repeats": len(spread.values)}
 
 
-def _alone(alone: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[str]:
+def _describe_unmatched(unmatched_loads: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[str]:
     """Yields a line for each load that only one side measured. Loads with the same measurements share a
     line."""
     lines: dict[tuple[str, str, str, tuple[str, ...]], list[str]] = {}
-    for one in alone:
-        key = (one.side, one.subject, one.shape.workload, one.figures)
-        lines.setdefault(key, []).append(loads[one.shape])
-    for (side, subject, workload, figures), where in lines.items():
-        what = "all figures" if THROUGHPUT.name in figures else ", ".join(figures)
-        yield f"only {side}: {subject}, {workload}: {'; '.join(where)}: {what}"
+    for unmatched in unmatched_loads:
+        key = (unmatched.side, unmatched.subject, unmatched.shape.workload, unmatched.figures)
+        lines.setdefault(key, []).append(loads[unmatched.shape])
+    for (side, subject, workload, figures), load_names in lines.items():
+        figure_names = "all figures" if THROUGHPUT.name in figures else ", ".join(figures)
+        yield f"only {side}: {subject}, {workload}: {'; '.join(load_names)}: {figure_names}"
 
 
 def _columns(base: str | None, confidence: float) -> Columns:
-    peer, theirs, ours = (None, None, None) if base is None else ("peer", "the peer's", f"{base}'s")
+    subject_title, old_title, new_title = (
+        (None, None, None) if base is None else ("peer", "the peer's", f"{base}'s")
+    )
     return (
         "workload",
         "load",
-        Column("subject", title=peer),
+        Column("subject", title=subject_title),
         "figure",
-        Column("old", _with_noise, theirs),
-        Column("new", _with_noise, ours),
-        Column("change", _change),
+        Column("old", _format_with_spread, old_title),
+        Column("new", _format_with_spread, new_title),
+        Column("change", _format_change),
         "verdict",
-        Column("ratio", _with_interval, f"ratio, with its {100 * confidence:.0f} % interval"),
+        Column("ratio", _format_ratio, f"ratio, with its {100 * confidence:.0f} % interval"),
     )
 
 
-def _with_interval(ratio: dict[str, Any] | None) -> str:
+def _format_ratio(ratio: dict[str, Any] | None) -> str:
     if ratio is None:
         return ""
-    ends = "–".join(map(format_figure, ratio["interval"] or ()))
-    return format_figure(ratio["times"]) + (f" ({ends})" if ends else "")
+    interval = "–".join(map(format_figure, ratio["interval"] or ()))
+    return format_figure(ratio["times"]) + (f" ({interval})" if interval else "")
 
 
-def _with_noise(side: dict[str, Any]) -> str:
+def _format_with_spread(side: dict[str, Any]) -> str:
     """Formats the median of the repeats, with their spread in percent. For failure counts, formats the mean
     instead."""
     if "mean" in side:
         return format_figure(side["mean"])
     median = side["median"]
-    apart = f" ±{50 * (side['high'] - side['low']) / median:.1f} %" if median and side["repeats"] > 1 else ""
-    return f"{format_figure(median)}{apart}"
+    spread_text = (
+        f" ±{50 * (side['high'] - side['low']) / median:.1f} %" if median and side["repeats"] > 1 else ""
+    )
+    return f"{format_figure(median)}{spread_text}"

@@ -15,13 +15,18 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from quorate.bench.load.runs.machine import describe
-from quorate.bench.load.runs.options import DEFAULTS, chosen, unsupported, with_options
-from quorate.bench.load.runs.plan import Plan, shapes
+from quorate.bench.load.runs.machine import describe_host
+from quorate.bench.load.runs.options import (
+    DEFAULTS,
+    find_unsupported_flags,
+    non_default_options,
+    with_options,
+)
+from quorate.bench.load.runs.plan import Plan, build_shapes
 from quorate.bench.load.runs.quorate_subject import LOSSY, QUORATE, QUORATE_NOPAXOS, QUORATE_TLS
-from quorate.bench.load.runs.registry import SUBJECTS, USUAL
+from quorate.bench.load.runs.registry import DEFAULT_SUBJECTS, SUBJECTS
 from quorate.bench.load.runs.results import Failed, MachineInfo, Measurement, Run, Shape
-from quorate.bench.load.runs.runner import Runner, info
+from quorate.bench.load.runs.runner import Runner, build_subject_info
 from quorate.bench.load.runs.subjects import Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
 from quorate.bench.load.targets.capacity import FIRST_RATE, USUAL_STEPS
@@ -49,14 +54,14 @@ from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one
 from quorate.ops.cli.output import check_writable
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
-from quorate.ops.cli.signals import handled
+from quorate.ops.cli.signals import handle_signals
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
-from quorate.ops.commands.tools.bench_target import cleaned, reached
-from quorate.router.extras import how_to_add
+from quorate.ops.commands.tools.bench_target import clean_up_after, reached
+from quorate.router.extras import format_install_hint
 from quorate.shards.requirements import require_linux
 
-MOST: Final = {
+OPTION_MAXIMUMS: Final = {
     "callers": 10_000,
     "contenders": 10_000,
     "clients": 10_000,
@@ -67,27 +72,27 @@ MOST: Final = {
     "processes": 256,
 }
 """The largest value of each numeric option that the load generators and servers support."""
-_NODES: Final = 3
-_GROUPS: Final = (16,)
-_HISTOGRAMS: Final = "hdrh"
-_IN_MEMORY: Final = ("tmpfs", "ramfs")
+_DEFAULT_NODES: Final = 3
+_DEFAULT_GROUPS: Final = (16,)
+_HISTOGRAM_MODULE: Final = "hdrh"
+_MEMORY_FILE_SYSTEMS: Final = ("tmpfs", "ramfs")
 """File system types that keep their data in memory."""
 
 
-def _by_commas(words: Any) -> str:
+def _join_with_commas(words: Any) -> str:
     return ",".join(map(str, words))
 
 
-def _share(text: str) -> float:
+def _parse_share(text: str) -> float:
     try:
         return float(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
     except ValueError:
         raise ValueError(f"{text}: expected a share, like 0.95 or 95%") from None
 
 
-Share = Annotated[float, read_by(_share, "SHARE")]
-Workloads = Annotated[Words, Parameter(show_default=_by_commas)]
-Groups = Annotated[CountsOrAuto, Parameter(show_default=_by_commas)]
+Share = Annotated[float, read_by(_parse_share, "SHARE")]
+Workloads = Annotated[Words, Parameter(show_default=_join_with_commas)]
+Groups = Annotated[CountsOrAuto, Parameter(show_default=_join_with_commas)]
 
 
 def run(
@@ -102,7 +107,7 @@ def run(
     seconds: Seconds = 2.0,
     warm_up: Seconds = 1.0,
     repeats: Positive = 1,
-    groups: Groups = _GROUPS,
+    groups: Groups = _DEFAULT_GROUPS,
     value_bytes: Counts | None = None,
     keys: Positive = 1000,
     distribution: Literal["uniform", "zipfian"] = "uniform",
@@ -113,7 +118,7 @@ def run(
     watchers: Positive = DEFAULTS.watchers,
     idle_watchers: Whole = 0,
     processes: Positive = 1,
-    nodes: Positive = _NODES,
+    nodes: Positive = _DEFAULT_NODES,
     tls: bool = False,
     data: Directory | None = None,
     output: OutputFile = None,
@@ -212,10 +217,10 @@ def run(
         $QUORATE_TOKEN_FILE names. For etcd, set $ETCDCTL_USER to NAME:PASSWORD.
     """
     require_linux("bench run")
-    if find_spec(_HISTOGRAMS) is None:
-        raise Failure(f"quorate bench run needs the package hdrhistogram; {how_to_add('bench')}")
+    if find_spec(_HISTOGRAM_MODULE) is None:
+        raise Failure(f"quorate bench run needs the package hdrhistogram; {format_install_hint('bench')}")
     group_counts = tuple(dict.fromkeys(nodes if isinstance(count, str) else count for count in groups))
-    _check(
+    _check_maximums(
         callers=callers or (),
         contenders=contenders or (),
         groups=group_counts,
@@ -234,29 +239,33 @@ def run(
         "token_file": token_file,
     }
     if url or context:
-        _refuse(
+        _refuse_options(
             "is for clusters that the run starts; leave it out",
             subjects=subjects,
             tls=tls,
             data=data,
-            nodes=nodes != _NODES,
+            nodes=nodes != _DEFAULT_NODES,
         )
-        _check_harmless(workloads)
+        _check_no_node_kills(workloads)
     else:
-        _refuse("is for a running cluster; name it with --url", **files)
-    with reached(CommonOptions(url=url, context=context, **files)) as running:
-        if running is not None:
-            _check_supported(running, workloads)
-            _refuse(
-                "cannot change a running cluster; leave it out", groups=running.groups and groups != _GROUPS
+        _refuse_options("is for a running cluster; name it with --url", **files)
+    with reached(CommonOptions(url=url, context=context, **files)) as running_cluster:
+        if running_cluster is not None:
+            _check_supported(running_cluster, workloads)
+            _refuse_options(
+                "cannot change a running cluster; leave it out",
+                groups=running_cluster.groups and groups != _DEFAULT_GROUPS,
             )
-            _refuse(
-                f"cannot run on this {running.name} cluster; leave it out",
-                idle_watchers=idle_watchers and "idle_watchers" not in running.options,
+            _refuse_options(
+                f"cannot run on this {running_cluster.name} cluster; leave it out",
+                idle_watchers=idle_watchers and "idle_watchers" not in running_cluster.options,
             )
-            nodes, group_counts = running.nodes, (running.groups,) if running.groups else group_counts
+            nodes, group_counts = (
+                running_cluster.nodes,
+                (running_cluster.groups,) if running_cluster.groups else group_counts,
+            )
         with reported_as(UsageError, ValueError):
-            wanted = shapes(
+            load_shapes = build_shapes(
                 workloads,
                 callers=callers,
                 groups=group_counts,
@@ -277,86 +286,91 @@ def run(
                 idle_watchers=idle_watchers,
                 processes=processes,
             )
-            wanted = with_options(wanted, options, default_callers=not callers and not clients)
-        if running is not None:
+            load_shapes = with_options(load_shapes, options, default_callers=not callers and not clients)
+        if running_cluster is not None:
             # The --max-p99 search overloads the cluster on purpose and prepares data for every rate, so its
             # preparation is not rate-limited.
-            running = replace(running, paces_preparation=max_p99 is None)
-            _announce_preparation(running, wanted)
-        systems: list[Subject] = [running] if running else _asked(subjects or USUAL, tls=tls)
-        asked = _spreading(systems, wanted, are_named=subjects is not None)
+            running_cluster = replace(running_cluster, paces_preparation=max_p99 is None)
+            _announce_preparation(running_cluster, load_shapes)
+        systems: list[Subject] = (
+            [running_cluster] if running_cluster else _select_subjects(subjects or DEFAULT_SUBJECTS, tls=tls)
+        )
+        usable_systems = _filter_capable(systems, load_shapes, are_named=subjects is not None)
         began = datetime.now(UTC)
         path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
         check_writable(path, "the results file")
-        known = Run(
+        results = Run(
             began=began.isoformat(timespec="seconds"),
-            machine=describe(Path(tempfile.gettempdir())) if running else _machine(data),
+            machine=describe_host(Path(tempfile.gettempdir())) if running_cluster else _describe_host(data),
             max_p99_ms=None if max_p99 is None else max_p99 * 1000,
-            subjects=[info(subject) for subject in asked],
+            subjects=[build_subject_info(subject) for subject in usable_systems],
             measurements=[],
-            command=_command(
+            command=_format_command(
                 url=url,
                 context=context,
                 **files,
-                subjects=None if running else [subject.name for subject in asked],
+                subjects=None if running_cluster else [subject.name for subject in usable_systems],
                 workloads=workloads,
                 callers=callers,
                 rate=rate,
                 seconds=seconds,
                 warm_up=warm_up,
                 repeats=repeats,
-                groups=None if running and running.groups else groups,
+                groups=None if running_cluster and running_cluster.groups else groups,
                 value_bytes=value_bytes,
                 keys=keys,
-                nodes=None if running else nodes,
+                nodes=None if running_cluster else nodes,
                 clients=clients,
                 contenders=contenders,
                 max_p99=max_p99,
-                **chosen(options),
+                **non_default_options(options),
                 data=data,
             ),
         )
         rates = 1 if max_p99 is None else USUAL_STEPS
-        plan = _plan(
-            asked, known, wanted, Plan(repeats=repeats, seconds=seconds, warm_up=warm_up, rates=rates)
+        plan = _build_plan(
+            usable_systems,
+            results,
+            load_shapes,
+            Plan(repeats=repeats, seconds=seconds, warm_up=warm_up, rates=rates),
         )
-        with _ending(), cleaned(running):
-            return _measure(plan, known, path, data)
+        with _interrupt_on_signals(), clean_up_after(running_cluster):
+            return _measure(plan, results, path, data)
 
 
-def _measure(plan: Plan, known: Run, path: Path, data: Path | None) -> int:
+def _measure(plan: Plan, results: Run, path: Path, data: Path | None) -> int:
     """Runs the plan, shows the results, and returns the exit code."""
     try:
-        _execute(plan, known, path, data)
+        _execute(plan, results, path, data)
     except KeyboardInterrupt:
-        _show(known)
+        _print_results(results)
         raise
     except BrokenPipeError:
         raise
     except OSError as error:
-        _show(known)
+        _print_results(results)
         raise Failure(f"stopped measuring: {one_line(error)}") from None
-    _show(known)
+    _print_results(results)
     notice(printable(f"the results are in {path}"))
-    return FAILED if known.failed else DONE
+    return FAILED if results.failed else DONE
 
 
-def _announce_preparation(running: RunningCluster, wanted: Sequence[Shape]) -> None:
-    if keys := max(map(prepared_keys, wanted), default=0):
+def _announce_preparation(cluster: RunningCluster, load_shapes: Sequence[Shape]) -> None:
+    if keys := max(map(prepared_keys, load_shapes), default=0):
         notice(f"each measurement first writes up to {keys:,} keys")
-    if (seconds := max(map(running.preparation_s, wanted), default=0.0)) >= 1:
+    if (seconds := max(map(cluster.preparation_s, load_shapes), default=0.0)) >= 1:
         remedy = "fewer --keys or --clients shorten that"
         notice(f"at this --rate, preparing a measurement takes up to {show_seconds(seconds)}; {remedy}")
 
 
-def _refuse(reason: str, **options: object) -> None:
+def _refuse_options(reason: str, **options: object) -> None:
     """Raises UsageError for the first of the options that is set."""
     for name, value in options.items():
         if value:
             raise UsageError(f"--{name.replace('_', '-')} {reason}")
 
 
-def _check_harmless(workloads: Sequence[str]) -> None:
+def _check_no_node_kills(workloads: Sequence[str]) -> None:
     for name in workloads:
         if WORKLOADS[name].ends_servers:
             raise UsageError(
@@ -364,75 +378,85 @@ def _check_harmless(workloads: Sequence[str]) -> None:
             )
 
 
-def _check_supported(running: Subject, workloads: Sequence[str]) -> None:
+def _check_supported(cluster: Subject, workloads: Sequence[str]) -> None:
     for name in workloads:
-        if (WORKLOADS[name].load or name) not in running.workloads:
-            able = ", ".join(sorted(running.workloads))
-            raise UsageError(f"{name} cannot run on this {running.name} cluster; choose from {able}")
+        if (WORKLOADS[name].load or name) not in cluster.workloads:
+            supported = ", ".join(sorted(cluster.workloads))
+            raise UsageError(f"{name} cannot run on this {cluster.name} cluster; choose from {supported}")
 
 
-def _check(**numbers: Sequence[int]) -> None:
-    for name, given in numbers.items():
-        for number in given:
-            if number > MOST[name]:
-                raise UsageError(f"--{name.replace('_', '-')} {number}: at most {MOST[name]:,}")
+def _check_maximums(**numbers: Sequence[int]) -> None:
+    for name, values in numbers.items():
+        for number in values:
+            if number > OPTION_MAXIMUMS[name]:
+                raise UsageError(f"--{name.replace('_', '-')} {number}: at most {OPTION_MAXIMUMS[name]:,}")
 
 
-def _check_names(what: str, given: Sequence[str], known: Mapping[str, object]) -> None:
-    for name in given:
+def _check_names(kind: str, names: Sequence[str], known: Mapping[str, object]) -> None:
+    for name in names:
         if name not in known:
-            raise UsageError(printable(f"unknown {what} {name!r}; choose from {', '.join(known)}"))
+            raise UsageError(printable(f"unknown {kind} {name!r}; choose from {', '.join(known)}"))
 
 
-def _asked(names: Sequence[str], *, tls: bool) -> list[Subject]:
-    found = dict.fromkeys(names)
+def _select_subjects(names: Sequence[str], *, tls: bool) -> list[Subject]:
+    selected = dict.fromkeys(names)
     if tls:
-        if QUORATE.name not in found:
+        if QUORATE.name not in selected:
             raise UsageError(f"--tls measures {QUORATE.name} with TLS, too; add it to --subjects")
-        found[QUORATE_TLS.name] = None
-    if QUORATE.name in found and QUORATE_NOPAXOS.name in found:
-        found.update(dict.fromkeys(subject.name for subject in LOSSY))
-    return [SUBJECTS[name] for name in found]
+        selected[QUORATE_TLS.name] = None
+    if QUORATE.name in selected and QUORATE_NOPAXOS.name in selected:
+        selected.update(dict.fromkeys(subject.name for subject in LOSSY))
+    return [SUBJECTS[name] for name in selected]
 
 
-def _spreading(asked: Sequence[Subject], wanted: Sequence[Shape], *, are_named: bool) -> list[Subject]:
+def _filter_capable(
+    subjects: Sequence[Subject], load_shapes: Sequence[Shape], *, are_named: bool
+) -> list[Subject]:
     """Returns the systems that support the loads' options and client counts. Other systems are skipped with a
     notice, or raise UsageError if the user named them."""
-    found = []
-    for subject in asked:
-        most = max((shape.clients for shape in wanted if shape.workload in subject.workloads), default=1)
-        loads = (shape for shape in wanted if shape.workload in subject.workloads and chosen(shape))
-        if lacked := next((flag for shape in loads for flag in unsupported(shape, subject.options)), None):
+    capable = []
+    for subject in subjects:
+        max_clients = max(
+            (shape.clients for shape in load_shapes if shape.workload in subject.workloads), default=1
+        )
+        loads = (
+            shape
+            for shape in load_shapes
+            if shape.workload in subject.workloads and non_default_options(shape)
+        )
+        if missing_flag := next(
+            (flag for shape in loads for flag in find_unsupported_flags(shape, subject.options)), None
+        ):
             if are_named:
-                remedy = f"remove it from --subjects, or leave out {lacked}"
-                raise UsageError(f"{subject.name} does not support {lacked}; {remedy}")
-            notice(f"{subject.name} is left out: it does not support {lacked}")
-        elif most == 1 or subject.spreads:
-            found.append(subject)
+                remedy = f"remove it from --subjects, or leave out {missing_flag}"
+                raise UsageError(f"{subject.name} does not support {missing_flag}; {remedy}")
+            notice(f"{subject.name} is left out: it does not support {missing_flag}")
+        elif max_clients == 1 or subject.spreads:
+            capable.append(subject)
         elif are_named:
             remedy = "remove it from --subjects, or leave out --clients"
-            raise UsageError(f"--clients {most}: {subject.name} has only one client; {remedy}")
+            raise UsageError(f"--clients {max_clients}: {subject.name} has only one client; {remedy}")
         else:
-            notice(f"{subject.name} is left out: it has only one client, not {most}")
-    return found
+            notice(f"{subject.name} is left out: it has only one client, not {max_clients}")
+    return capable
 
 
-def _machine(data: Path | None) -> MachineInfo:
+def _describe_host(data: Path | None) -> MachineInfo:
     """Describes this host, with the disk that holds the clusters' data."""
     if data is not None and not data.is_dir():
         raise UsageError(printable(f"--data {data}: there is no such directory"))
     directory = data or Path(tempfile.gettempdir())
     try:
-        found = describe(directory)
+        host_info = describe_host(directory)
     except OSError as error:
         raise UsageError(printable(f"cannot keep the data in {directory}: {one_line(error)}")) from None
-    if found.disk.startswith(_IN_MEMORY):
+    if host_info.disk.startswith(_MEMORY_FILE_SYSTEMS):
         hint = "the results will not include a disk; choose a directory on a disk with --data"
         notice(printable(f"{directory} is in memory: {hint}"))
-    return found
+    return host_info
 
 
-def _command(**options: Any) -> str:
+def _format_command(**options: Any) -> str:
     """The command line that repeats this run."""
     words = ["quorate", "bench", "run"]
     for name, value in options.items():
@@ -446,16 +470,18 @@ def _command(**options: Any) -> str:
     return shlex.join(words)
 
 
-def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Plan) -> Plan:
+def _build_plan(
+    subjects: Sequence[Subject], results: Run, load_shapes: Sequence[Shape], base_plan: Plan
+) -> Plan:
     """Builds the plan for the installed systems, and prints a notice for each system that is not
     installed."""
-    missing = {subject.name: subject.missing for subject in known.subjects if subject.missing}
+    missing = {subject.name: subject.missing for subject in results.subjects if subject.missing}
     for name, why in missing.items():
         notice(printable(f"{name} is left out: {why}"))
-    able = [subject for subject in asked if subject.name not in missing]
-    if not able:
+    installed = [subject for subject in subjects if subject.name not in missing]
+    if not installed:
         raise Failure("none of the systems is installed here")
-    plan = replace(how, subjects=able, shapes=wanted)
+    plan = replace(base_plan, subjects=installed, shapes=load_shapes)
     if not plan.count:
         raise UsageError("none of the systems supports these workloads and options")
     return plan
@@ -464,52 +490,52 @@ def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Pl
 # --- The run -------------------------------------------------------------------------------------------
 
 
-def _execute(plan: Plan, known: Run, path: Path, data: Path | None) -> None:
-    """Runs the plan. Results go into ``known`` and the file at ``path``, even if the run is interrupted."""
+def _execute(plan: Plan, results: Run, path: Path, data: Path | None) -> None:
+    """Runs the plan. Results go into ``results`` and the file at ``path``, even if the run is interrupted."""
     subjects = ", ".join(subject.name for subject in plan.subjects)
-    about = show_seconds(plan.total_s)
-    notice(f"{'about ' if plan.rates > 1 else ''}{plan.count} measurements of {subjects}: about {about}")
+    duration = show_seconds(plan.total_s)
+    notice(f"{'about ' if plan.rates > 1 else ''}{plan.count} measurements of {subjects}: about {duration}")
     with Progress("measurements", plan.count, guesses=False) as progress:
         try:
-            Runner(plan, known, path, data, _Shown(progress)).execute()
+            Runner(plan, results, path, data, _ProgressReporter(progress)).execute()
         except KeyboardInterrupt:
-            if known.measurements or known.failed:
-                done = f"{len(known.measurements)} of {plan.count} measurements are in {path}"
+            if results.measurements or results.failed:
+                saved_note = f"{len(results.measurements)} of {plan.count} measurements are in {path}"
             else:
-                done = f"there are no results yet, and {path} is unchanged"
-            progress.say(printable(f"quorate: interrupted; {done}"))
+                saved_note = f"there are no results yet, and {path} is unchanged"
+            progress.say(printable(f"quorate: interrupted; {saved_note}"))
             raise
 
 
-class _Shown:
+class _ProgressReporter:
     """Reports the progress of a run."""
 
     def __init__(self, progress: Progress) -> None:
         self._progress: Final = progress
 
-    def begins(self, what: str, left_s: float) -> None:
+    def on_begin(self, step: str, left_s: float) -> None:
         """Shows that a slow step has begun, with the estimated time left."""
-        self._progress.doing(f"{what}; about {show_seconds(max(left_s, 1.0))} left")
+        self._progress.show_status(f"{step}; about {show_seconds(max(left_s, 1.0))} left")
 
-    def progressed(self, line: str) -> None:
+    def on_progress(self, line: str) -> None:
         self._progress.say(printable(line))
 
-    def ended(self, result: Measurement | Failed) -> None:
+    def on_result(self, result: Measurement | Failed) -> None:
         if isinstance(result, Failed):
-            where = f"{result.subject}, {result.shape.workload}, {result.shape.callers} callers"
+            description = f"{result.subject}, {result.shape.workload}, {result.shape.callers} callers"
             if result.shape.clients > 1:
-                where += f", {result.shape.clients} clients"
-            self._progress.say(printable(f"quorate: {where}: {result.reason}"))
+                description += f", {result.shape.clients} clients"
+            self._progress.say(printable(f"quorate: {description}: {result.reason}"))
         self._progress.advance()
 
 
-def _ending() -> AbstractContextManager[None]:
+def _interrupt_on_signals() -> AbstractContextManager[None]:
     """Turns TERM and HUP into KeyboardInterrupt, so that the running cluster is stopped."""
-    return handled(signal.default_int_handler, signal.SIGTERM, signal.SIGHUP)
+    return handle_signals(signal.default_int_handler, signal.SIGTERM, signal.SIGHUP)
 
 
-def _show(known: Run) -> None:
-    if known.measurements or known.failed:
-        from quorate.bench.load.runs.summary import show_here  # Imported late: it needs hdrhistogram.
+def _print_results(results: Run) -> None:
+    if results.measurements or results.failed:
+        from quorate.bench.load.runs.summary import print_summary  # Imported late: it needs hdrhistogram.
 
-        show_here([known], (known.measurements or known.failed)[0].subject)
+        print_summary([results], (results.measurements or results.failed)[0].subject)

@@ -21,11 +21,11 @@ from quorate.bench.load.targets import running_quorate
 from quorate.bench.load.targets.running import RunningCluster
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import Failure, UsageError, notice, one_line, reported_as
-from quorate.ops.cli.signals import handled
+from quorate.ops.cli.signals import handle_signals
 from quorate.ops.cli.tables import printable
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
-from quorate.router.extras import how_to_add
+from quorate.router.extras import format_install_hint
 from quorate.router.tls.certificates import Credentials, Tls
 from quorate.router.tokens import TOKEN, TOKEN_FILE
 
@@ -39,14 +39,14 @@ def reached(options: CommonOptions) -> Iterator[RunningCluster | None]:
     started inside the block inherit that cluster's token and no other token. Raises Failure or
     QuorateError."""
     if not options.url and not options.context:
-        with _environment({TOKEN: "", TOKEN_FILE: ""}):
+        with _set_environment({TOKEN: "", TOKEN_FILE: ""}):
             yield None
         return
     url = options.address
     if "@" in url.partition("?")[0]:
         raise UsageError("--url cannot have a user or password: use --token-file, or ETCDCTL_USER for etcd")
     if _ETCD_URL.match(url):
-        yield _etcd(options)
+        yield _examine_etcd(options)
         return
     if not url.startswith(("quorate://", "quorates://")):
         raise UsageError(
@@ -62,16 +62,16 @@ def reached(options: CommonOptions) -> Iterator[RunningCluster | None]:
     elif token is not None:
         variables = {TOKEN: token.token_for(parse_url(url).addresses[0])}
     if credentials is not None:
-        url = _with_files(url, "quorates", credentials.files)
-    with _environment(variables):
-        yield trio.run(running_quorate.examine, url)
+        url = _url_with_tls_files(url, "quorates", credentials.files)
+    with _set_environment(variables):
+        yield trio.run(running_quorate.inspect_cluster, url)
 
 
-def _etcd(options: CommonOptions) -> RunningCluster:
+def _examine_etcd(options: CommonOptions) -> RunningCluster:
     if options.token_file is not None:
         raise UsageError("--token-file is for Quorate; for etcd, set ETCDCTL_USER=NAME:PASSWORD")
     if find_spec("aetcd") is None:
-        raise Failure(f"measuring etcd needs the package aetcd; {how_to_add('peers')}")
+        raise Failure(f"measuring etcd needs the package aetcd; {format_install_hint('peers')}")
     from quorate.bench.load.targets import etcd_connections, running_etcd  # They import aetcd.
 
     # As for etcdctl, each address may have a scheme.
@@ -79,26 +79,28 @@ def _etcd(options: CommonOptions) -> RunningCluster:
     addresses = (host if re.search(r":\d*$", host) else f"{host}:{_ETCD_PORT}" for host in hosts.split(","))
     url = f"{scheme}{','.join(addresses)}{rest}"
     with reported_as(UsageError, ValueError):
-        named = etcd_connections.parse_target(url).tls or Tls()
-        files = Tls(options.tls_ca or named.ca, options.tls_cert or named.cert, options.tls_key or named.key)
+        url_tls = etcd_connections.parse_target(url).tls or Tls()
+        files = Tls(
+            options.tls_ca or url_tls.ca, options.tls_cert or url_tls.cert, options.tls_key or url_tls.key
+        )
         if files != Tls() or "https://" in options.address:
-            url = _with_files(url, "https", files)
+            url = _url_with_tls_files(url, "https", files)
             Credentials(files)  # Validates the files, because gRPC would not say what is wrong with them.
-    return asyncio.run(running_etcd.examine(url))
+    return asyncio.run(running_etcd.inspect_cluster(url))
 
 
-def _with_files(url: str, scheme: str, files: Tls) -> str:
+def _url_with_tls_files(url: str, scheme: str, files: Tls) -> str:
     """The URL that connects with these TLS files."""
     paths = {name: os.fspath(path) for name, path in asdict(files).items() if path is not None}
     for name, path in paths.items():
         if not Path(path).is_file():
             raise UsageError(printable(f"--tls-{name} {path}: name a regular file, since each load reads it"))
-    place = url.partition("://")[2].partition("?")[0]
-    return f"{scheme}://{place}?{urlencode(paths, safe='/')}".removesuffix("?")
+    hosts_and_path = url.partition("://")[2].partition("?")[0]
+    return f"{scheme}://{hosts_and_path}?{urlencode(paths, safe='/')}".removesuffix("?")
 
 
 @contextmanager
-def _environment(variables: Mapping[str, str]) -> Iterator[None]:
+def _set_environment(variables: Mapping[str, str]) -> Iterator[None]:
     """Sets environment variables for the duration of a block. An empty value unsets the variable."""
 
     def assign(values: Mapping[str, str]) -> None:
@@ -108,16 +110,16 @@ def _environment(variables: Mapping[str, str]) -> Iterator[None]:
             else:
                 os.environ.pop(name, None)
 
-    before = {name: os.environ.get(name, "") for name in variables}
+    previous_values = {name: os.environ.get(name, "") for name in variables}
     assign(variables)
     try:
         yield
     finally:
-        assign(before)
+        assign(previous_values)
 
 
 @contextmanager
-def cleaned(cluster: RunningCluster | None) -> Iterator[None]:
+def clean_up_after(cluster: RunningCluster | None) -> Iterator[None]:
     """Deletes the primitives or keys that the run wrote to a running cluster, however the block ends. Raises
     Failure if some remain."""
     if cluster is None:
@@ -130,8 +132,8 @@ def cleaned(cluster: RunningCluster | None) -> Iterator[None]:
     finally:
         # Ignore a second Ctrl-C: the removal has its own timeout, so it cannot hang.
         with (
-            handled(lambda *_: notice(f"removing the {names}"), signal.SIGINT, signal.SIGTERM),
-            handled(lambda *_: None, signal.SIGHUP),
+            handle_signals(lambda *_: notice(f"removing the {names}"), signal.SIGINT, signal.SIGTERM),
+            handle_signals(lambda *_: None, signal.SIGHUP),
         ):
             try:
                 cluster.remove_names()

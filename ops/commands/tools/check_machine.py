@@ -63,16 +63,16 @@ from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, one_
 from quorate.ops.cli.output import Column, Format, write_answer, write_line, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.commands.tools.check import progress_notices
+from quorate.ops.commands.tools.check import make_progress_printer
 from quorate.ops.nodes import database_fitness
 from quorate.ops.nodes.database import DatabaseUrl, check_url
-from quorate.ops.nodes.fitness import Finding, judge, measure
+from quorate.ops.nodes.fitness import Finding, measure, rate_host
 from quorate.ops.nodes.options import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
 from quorate.shards.requirements import require_linux
 
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]
-_FINDINGS: Final = ("check", "found", "verdict", "reason")
-_PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
+_FINDING_COLUMNS: Final = ("check", "found", "verdict", "reason")
+_PART_COLUMNS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 
 
 def perf(
@@ -110,41 +110,41 @@ def perf(
             raise UsageError("--takeover needs --database")
         if directory is not None and ":/" in str(directory) and not directory.exists():
             raise UsageError("DIR looks like a URL: name a database with --database URL")
-        findings = _of_host(directory or Path(), groups or GROUPS_DEFAULT)
-        return _report(findings, "this host is not fit for a node", write)
+        findings = _check_host(directory or Path(), groups or GROUPS_DEFAULT)
+        return _report_findings(findings, "this host is not fit for a node", write)
     if directory is not None or groups is not None:
         raise UsageError("DIR and --groups are for a check of this host: leave them out with --database")
     if takeover is not None and takeover < TAKEOVER_MIN_S:
         raise UsageError(f"--takeover {takeover:g}s: expected at least {TAKEOVER_MIN_S:g}s")
-    findings = _of_database(database, takeover or TAKEOVER_S)
-    return _report(findings, "this database is not fit for a cluster", write)
+    findings = _check_database(database, takeover or TAKEOVER_S)
+    return _report_findings(findings, "this database is not fit for a cluster", write)
 
 
-def _of_host(directory: Path, groups: int) -> Sequence[Finding]:
+def _check_host(directory: Path, groups: int) -> Sequence[Finding]:
     require_linux("checking a host")
     if not directory.is_dir():
         raise Failure(f"{directory} is not a directory; name one on the disk for the data", USAGE)
     if not os.access(directory, os.W_OK):
         raise Failure(f"{directory} cannot be written: run the check as the node's user", USAGE)
-    return judge(measure(directory), groups)
+    return rate_host(measure(directory), groups)
 
 
-def _of_database(url: str, takeover_s: float) -> Sequence[Finding]:
+def _check_database(url: str, takeover_s: float) -> Sequence[Finding]:
     with reported_as(UsageError, Failure):
         check_url(url)
     from quorate.ops.nodes import database_trial  # Imported late: it loads the PostgreSQL driver.
 
-    return database_fitness.judge(database_trial.measure(url, takeover_s), takeover_s)
+    return database_fitness.rate_database(database_trial.measure(url, takeover_s), takeover_s)
 
 
-def _report(findings: Sequence[Finding], unfit: str, write: Format) -> int:
-    bad = [one.check for one in findings if one.verdict == "unfit"]
+def _report_findings(findings: Sequence[Finding], unfit_message: str, write: Format) -> int:
+    unfit_checks = [one.check for one in findings if one.verdict == "unfit"]
     if write in ("json", "jsonl"):
-        write_answer(write, {"fit": not bad, "findings": [one._asdict() for one in findings]})
+        write_answer(write, {"fit": not unfit_checks, "findings": [one._asdict() for one in findings]})
     else:
-        write_rows(write, _FINDINGS, [one._asdict() for one in findings])
-    if bad:
-        raise Failure(f"{unfit}: {', '.join(bad)}", FAILED)
+        write_rows(write, _FINDING_COLUMNS, [one._asdict() for one in findings])
+    if unfit_checks:
+        raise Failure(f"{unfit_message}: {', '.join(unfit_checks)}", FAILED)
     return DONE
 
 
@@ -166,7 +166,7 @@ def data(directory: DataDirectory, /, *, write: GlobalFormat = "table") -> int:
     from quorate.shards.storage.store.verifying import verify
 
     try:
-        parts = [one._asdict() for one in verify(directory, progress_notices("{} rows verified"))]
+        parts = [one._asdict() for one in verify(directory, make_progress_printer("{} rows verified"))]
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
         raise Failure(str(error)) from None
     except OSError as error:
@@ -175,7 +175,7 @@ def data(directory: DataDirectory, /, *, write: GlobalFormat = "table") -> int:
     if write in ("json", "jsonl"):
         write_answer(write, {"sound": not faults, "parts": parts})
     else:
-        write_rows(write, _PARTS, parts)
+        write_rows(write, _PART_COLUMNS, parts)
     if faults:
         raise Failure(f"{directory} is damaged: {faults[0]}; see docs/run/change.md#replace-a-node")
     if write == "table":

@@ -16,7 +16,7 @@ import trio
 
 from quorate.ops.cli.app import build
 from quorate.ops.cli.common import CommonOptions, connected
-from quorate.ops.cli.completing import Offer, Word, offer, quoted, read_line
+from quorate.ops.cli.completing import Offer, Word, offer, quote_for_bash, read_line
 from quorate.ops.cli.contexts import read_contexts
 from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure
 from quorate.ops.cli.names import names
@@ -27,8 +27,8 @@ from quorate.primitives.errors import QuorateError
 
 app: Final = App("completion", help="Complete commands, options and names in bash, zsh and fish.")
 
-LIMIT: Final = "QUORATE_COMPLETION_TIMEOUT"
-_LIMIT_DEFAULT: Final = "1s"
+TIMEOUT_VARIABLE: Final = "QUORATE_COMPLETION_TIMEOUT"
+_DEFAULT_TIMEOUT: Final = "1s"
 """How long to wait for the cluster to list names, unless QUORATE_COMPLETION_TIMEOUT is set."""
 _NAMES_MAX: Final = 200
 
@@ -135,54 +135,57 @@ async def next(*words: str, line: str | None = None, word: str = "") -> int:
     """
     if line is None:
         *before, current = words or ("",)
-        state = ""
+        quote_state = ""
     else:
-        (_, *before, current), state = read_line(line)
-    offered = offer(build(), before, current)
-    if offered.files:
+        (_, *before, current), quote_state = read_line(line)
+    completions = offer(build(), before, current)
+    if completions.files:
         return NOT_FOUND
-    found = offered.words
-    if offered.names_of:
-        found = [Word(name) for name in await _names(offered, current.removeprefix(offered.before))]
-    for one in found:
-        text = offered.before + one.text
+    candidates = completions.words
+    if completions.names_of:
+        candidates = [
+            Word(name)
+            for name in await _complete_names(completions, current.removeprefix(completions.before))
+        ]
+    for candidate in candidates:
+        text = completions.before + candidate.text
         if text.startswith(current) and text.isprintable():
             if line is not None:
-                write_line(word + quoted(text[len(current) :], state))
+                write_line(word + quote_for_bash(text[len(current) :], quote_state))
             else:
-                write_line(f"{text}\t{one.help}" if one.help else text)
+                write_line(f"{text}\t{candidate.help}" if candidate.help else text)
     return DONE
 
 
-async def _names(offered: Offer, prefix: str) -> list[str]:
+async def _complete_names(offered: Offer, prefix: str) -> list[str]:
     """Returns the matching names from the cluster, or the names of the user's contexts. Returns an empty list
     if the cluster does not answer, because an error message would garble the line that the user is typing."""
-    given = offered.options.get
+    get_option = offered.options.get
 
     def file(field: str) -> str | None:
         """Returns the path in option ``field`` with ``~`` expanded, which the shell has not done yet. Returns
         None unless it is a regular file, because reading a pipe or the terminal would block the shell."""
-        path = os.path.expanduser(given(field, ""))
+        path = os.path.expanduser(get_option(field, ""))
         return path if os.path.isfile(path) else None
 
     token_file = file("token_file")
     common = CommonOptions(
-        url=given("url"),
-        context=given("context"),
+        url=get_option("url"),
+        context=get_option("context"),
         tls_ca=file("tls_ca"),
         tls_cert=file("tls_cert"),
         tls_key=file("tls_key"),
         token_file=Path(token_file) if token_file else None,
     )
-    found: list[str] = []
+    matches: list[str] = []
     with suppress(QuorateError, Failure, OSError, ValueError, ExceptionGroup):
         if offered.names_of == "context":
             return [one.name for one in read_contexts().named.values()]
-        with trio.move_on_after(parse_seconds(os.environ.get(LIMIT) or _LIMIT_DEFAULT)):
+        with trio.move_on_after(parse_seconds(os.environ.get(TIMEOUT_VARIABLE) or _DEFAULT_TIMEOUT)):
             async with connected(common, tells=False) as client:
                 await client.reach()
                 async for name in names(client, offered.names_of, prefix):
-                    found.append(name)
-                    if len(found) == _NAMES_MAX:
+                    matches.append(name)
+                    if len(matches) == _NAMES_MAX:
                         break
-    return found
+    return matches

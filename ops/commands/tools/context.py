@@ -30,15 +30,15 @@ from quorate.ops.cli.arguments import ContextName, Flag, GlobalFormat
 from quorate.ops.cli.contexts import (
     VARIABLE,
     Context,
-    changing_contexts,
     check_context_name,
     contexts_file,
+    edit_contexts,
     read_contexts,
 )
 from quorate.ops.cli.exits import DONE, Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import write_rows
 from quorate.ops.cli.program import App
-from quorate.router.addresses import VARIABLE as URL_VARIABLE
+from quorate.router.addresses import URL_ENV_VAR as URL_VARIABLE
 from quorate.router.addresses import parse_url
 
 app: Final = App("context", help="Names for clusters: add, list, use, remove.")
@@ -80,9 +80,9 @@ def add(
     check_context_name(name)
     with reported_as(UsageError, ValueError):
         parse_url(url)
-    given = (tls_ca, tls_cert, tls_key, token_file)
-    files = [None if file is None else str(file.expanduser().absolute()) for file in given]
-    with changing_contexts() as contexts:
+    file_options = (tls_ca, tls_cert, tls_key, token_file)
+    files = [None if file is None else str(file.expanduser().absolute()) for file in file_options]
+    with edit_contexts() as contexts:
         if name.lower() in contexts.named and not replace:
             raise Failure(f"there is a context {name} already; --replace replaces it")
         if not contexts.named:
@@ -90,7 +90,7 @@ def add(
         contexts.named[name.lower()] = Context(name, url, *files)
         is_current = contexts.current.lower() == name.lower()
     if is_current:
-        _warn_of_variables()
+        _warn_if_env_overrides()
     return DONE
 
 
@@ -105,8 +105,8 @@ def ls(*, write: GlobalFormat = "table") -> int:
     """
     contexts = read_contexts()
     rows: list[dict[str, Any]] = [
-        {"name": one.name, "current": name == contexts.current.lower(), "url": one.url}
-        for name, one in sorted(contexts.named.items())
+        {"name": context.name, "current": name == contexts.current.lower(), "url": context.url}
+        for name, context in sorted(contexts.named.items())
     ]
     write_rows(write, _COLUMNS, rows)
     return DONE
@@ -123,9 +123,9 @@ def use(name: ContextName, /) -> int:
     name
         The context's name.
     """
-    with changing_contexts() as contexts:
+    with edit_contexts() as contexts:
         contexts.current = contexts.get(name).name
-    _warn_of_variables()
+    _warn_if_env_overrides()
     return DONE
 
 
@@ -140,16 +140,16 @@ def remove(name: ContextName, /) -> int:
     name
         The context's name.
     """
-    with changing_contexts() as contexts:
-        found = contexts.get(name)
-        del contexts.named[found.name.lower()]
-        if contexts.current.lower() == found.name.lower():
+    with edit_contexts() as contexts:
+        context = contexts.get(name)
+        del contexts.named[context.name.lower()]
+        if contexts.current.lower() == context.name.lower():
             contexts.current = ""
             notice(f"no context is in use now; `quorate context use NAME` chooses one of {contexts_file()}")
     return DONE
 
 
-def _warn_of_variables() -> None:
+def _warn_if_env_overrides() -> None:
     for variable in (URL_VARIABLE, VARIABLE):
         if os.environ.get(variable):
             notice(f"{variable} is set in this terminal, and wins over the context in use")

@@ -15,14 +15,14 @@ from quorate.ops.cli.program import Parameter
 from quorate.shards.runtime.process.tuning import GC_THRESHOLDS
 
 
-def _ignore_signals_of_the_program() -> None:
+def _ignore_parent_signals() -> None:
     """Ignores signals meant for the parent program. Terminals, init programs and systemd send a program's
     signals to its children too. The parent may merely reload its settings on such a signal, so the proxy must
     survive to keep its locks."""
     names = ("SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGPWR")
-    named = {getattr(signal, name) for name in names if hasattr(signal, name)}
+    ignored = {getattr(signal, name) for name in names if hasattr(signal, name)}
     for number in signal.valid_signals():
-        if number in named or number >= getattr(signal, "SIGRTMIN", signal.NSIG):
+        if number in ignored or number >= getattr(signal, "SIGRTMIN", signal.NSIG):
             signal.signal(number, signal.SIG_IGN)
 
 
@@ -73,18 +73,18 @@ def proxy(
         The lowest level that is logged. Default: info, or warning with --child.
     """
     if child:
-        _ignore_signals_of_the_program()
+        _ignore_parent_signals()
     gc.set_threshold(*GC_THRESHOLDS)  # Setting this before the imports also speeds them up.
     import trio
 
     from quorate.ops.cli.common import CommonOptions
-    from quorate.ops.proxy.listening import listening
+    from quorate.ops.proxy.listening import open_listener
     from quorate.ops.proxy.running import Proxy, find_secret, run
 
     cluster = CommonOptions(
         url=url, context=context, tls_ca=tls_ca, tls_cert=tls_cert, tls_key=tls_key, token_file=token_file
     )
-    place = Proxy(cluster, find_secret(secret_file))
-    with listening(listen) as (opened, address):
+    settings = Proxy(cluster, find_secret(secret_file))
+    with open_listener(listen) as (listener, address):
         logs.configure(log_level or ("warning" if child else "info"))
-        trio.run(run, place, opened, address, child)
+        trio.run(run, settings, listener, address, child)

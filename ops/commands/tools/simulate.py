@@ -32,7 +32,7 @@ import trio
 
 from quorate.bench.verify.world.outcomes import Outcome, play, play_many
 from quorate.bench.verify.world.seedfile import SeedFile, SeedFileError, decode
-from quorate.bench.verify.world.setting import POSTGRES, Setting, repeat_command, tolerated
+from quorate.bench.verify.world.setting import POSTGRES, Setting, filter_tolerated_faults, repeat_command
 from quorate.bench.verify.world.shrinking import shrink
 from quorate.ops.cli.arguments import Flag, FormatOption, Numbers, Positive, read_by
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, Failure, UsageError, notice, reported_as
@@ -44,24 +44,24 @@ from quorate.shards.replica.system.orderings import RAFT
 
 FAILURES_MAX: Final = 10
 """A run of many seeds stops after this many failures."""
-TAIL_SHOWN: Final = 40
+TAIL_LINES: Final = 40
 """Lines of the trace to print after a failure."""
-_FRAME: Final = re.compile(r" hears (n\d|on )")
+_FRAME_LINE: Final = re.compile(r" hears (n\d|on )")
 """Matches the trace lines that record a received network frame. Only ``--verbose`` prints them."""
 
 
-def _names(text: str) -> tuple[str, ...]:
+def _parse_names(text: str) -> tuple[str, ...]:
     return () if text == "none" else tuple(text.split(","))
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     number = parse_whole(text)
     if number < 0:
         raise ValueError(f"{text}: expected a number from 0")
     return number
 
 
-def _range(text: str) -> range:
+def _parse_seed_range(text: str) -> range:
     first, dash, last = text.partition("-")
     try:
         numbers = range(int(first), int(last) + 1) if dash else range(int(first))
@@ -72,9 +72,9 @@ def _range(text: str) -> range:
     return numbers
 
 
-Count = Annotated[int, read_by(_count, "N")]
-Names = Annotated[tuple[str, ...], read_by(_names, "NAME,…")]
-Seeds = Annotated[range, read_by(_range, "COUNT|FIRST-LAST")]
+Count = Annotated[int, read_by(_parse_count, "N")]
+Names = Annotated[tuple[str, ...], read_by(_parse_names, "NAME,…")]
+Seeds = Annotated[range, read_by(_parse_seed_range, "COUNT|FIRST-LAST")]
 
 
 def simulate(
@@ -159,7 +159,7 @@ def simulate(
     write
         Output format for the summary of many seeds.
     """
-    named = {
+    setting_options = {
         "nodes": nodes,
         "groups": groups,
         "replicas": replicas,
@@ -173,33 +173,35 @@ def simulate(
         "names": names,
         "backend": backend,
     }
-    given = {name: value for name, value in named.items() if value is not None}
+    overrides = {name: value for name, value in setting_options.items() if value is not None}
     if sum(one is not None for one in (seed, seeds, replay)) != 1:
         raise UsageError("give one of --seed, --seeds and --replay")
     if seeds is not None:
         if record is not None or history is not None or shrink or verbose:
             raise UsageError("--record, --history, --shrink and --verbose need --seed or --replay")
-        _setting(seeds[0], given)
-        return _many(seeds, given, jobs, twice, write or "table")
+        _draw_setting(seeds[0], overrides)
+        return _run_many_seeds(seeds, overrides, jobs, twice, write or "table")
     if jobs != 1 or write is not None:
         raise UsageError("--jobs and --write need --seeds")
     for file_or_none in (record, history):
         if file_or_none is not None and not file_or_none.absolute().parent.is_dir():
             raise UsageError(f"{file_or_none}: there is no directory {file_or_none.parent}")
     if replay is not None:
-        if given:
+        if overrides:
             raise UsageError("--replay takes its cluster and faults from the seed file, not from options")
-        file = _read(replay)
+        seed_file = _read_seed_file(replay)
     else:
-        number = seed or 0
-        file = SeedFile(VERSION, number, _setting(number, given), None, "")
-    return _one(file, replay, twice=twice, verbose=verbose, record=record, history=history, shrinks=shrink)
+        seed_number = seed or 0
+        seed_file = SeedFile(VERSION, seed_number, _draw_setting(seed_number, overrides), None, "")
+    return _run_one_seed(
+        seed_file, replay, twice=twice, verbose=verbose, record=record, history=history, shrinks=shrink
+    )
 
 
-def _setting(number: int, given: dict[str, Any]) -> Setting:
+def _draw_setting(seed: int, given: dict[str, Any]) -> Setting:
     """Draws the simulation's setting from the seed, and overrides it with the command-line options in
     ``given``."""
-    drawn = Setting.draw(number, given.get("backend", RAFT))
+    drawn = Setting.draw(seed, given.get("backend", RAFT))
     if drawn.backend == POSTGRES and "replicas" in given:
         raise UsageError("--replicas does not apply to --backend postgres; --nodes counts its processes")
     if "nodes" in given and "replicas" not in given:
@@ -207,7 +209,7 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
     if "replicas" in given and "nodes" not in given:
         drawn = replace(drawn, nodes=max(drawn.nodes, given["replicas"]))
     if "workloads" in given:
-        drawn = replace(drawn, faults=tolerated(drawn.faults, given["workloads"]))
+        drawn = replace(drawn, faults=filter_tolerated_faults(drawn.faults, given["workloads"]))
     setting = replace(drawn, **given)
     with reported_as(UsageError, ValueError):
         setting.check()
@@ -217,9 +219,9 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
 # --- One seed -----------------------------------------------------------------------------------------
 
 
-def _one(
-    file: SeedFile,
-    replayed: Path | None,
+def _run_one_seed(
+    seed_file: SeedFile,
+    replay_path: Path | None,
     *,
     twice: bool,
     verbose: bool,
@@ -227,39 +229,50 @@ def _one(
     history: Path | None,
     shrinks: bool,
 ) -> int:
-    lines: list[str] = []
+    history_lines: list[str] = []
     outcome = play(
-        file.number, file.setting, plan=file.plan, twice=twice, echo=partial(_echo, verbose), history=lines
+        seed_file.number,
+        seed_file.setting,
+        plan=seed_file.plan,
+        twice=twice,
+        echo=partial(_echo, verbose),
+        history=history_lines,
     )
-    _tell(outcome)
+    _print_summary(outcome)
     sys.stdout.write(f"{outcome.violation}\n" if outcome.violation else "")
     if history is not None:
-        _write(history, "".join(lines))
+        _write_text(history, "".join(history_lines))
     # A fix also changes the trace, so skip the digest check.
-    if outcome.violation is None and file.violation:
+    if outcome.violation is None and seed_file.violation:
         notice("the recorded failure no longer occurs")
-    elif outcome.violation is None and file.digest and outcome.digest != file.digest:
-        raise Failure(f"the trace is not {file.digest} as recorded: something outside the seed has changed")
+    elif outcome.violation is None and seed_file.digest and outcome.digest != seed_file.digest:
+        raise Failure(
+            f"the trace is not {seed_file.digest} as recorded: something outside the seed has changed"
+        )
     if outcome.violation is None and shrinks:
         raise Failure("there is nothing to shrink: the seed does not fail")
     if shrinks:
-        outcome = _shrunk(outcome)
+        outcome = _shrink_failure(outcome)
         record = record or Path(f"seed-{outcome.number}.json")
     if record is not None:
-        _record(record, outcome)
+        _save_seed_file(record, outcome)
     if outcome.violation is None:
         return DONE
-    kept = record or replayed
-    again = f"quorate simulate --replay {kept}" if kept else repeat_command(file.number, file.setting)
-    raise Failure(f"seed {file.number} failed: {_first_line(outcome)}; repeat it with: {again}")
+    saved_path = record or replay_path
+    rerun_command = (
+        f"quorate simulate --replay {saved_path}"
+        if saved_path
+        else repeat_command(seed_file.number, seed_file.setting)
+    )
+    raise Failure(f"seed {seed_file.number} failed: {_first_line(outcome)}; repeat it with: {rerun_command}")
 
 
 def _echo(verbose: bool, line: str) -> None:
-    if verbose or not _FRAME.search(line):
+    if verbose or not _FRAME_LINE.search(line):
         sys.stdout.write(f"{line}\n")
 
 
-def _tell(outcome: Outcome) -> None:
+def _print_summary(outcome: Outcome) -> None:
     judged = ", ".join(f"{count} {verdict}" for verdict, count in sorted(outcome.judged.items()))
     sys.stdout.write(
         f"seed {outcome.number}: {outcome.calls.total()} calls, {outcome.steps} steps, {len(outcome.plan)}"
@@ -271,7 +284,7 @@ def _first_line(outcome: Outcome) -> str:
     return (outcome.violation or "").partition("\n")[0]
 
 
-def _shrunk(outcome: Outcome) -> Outcome:
+def _shrink_failure(outcome: Outcome) -> Outcome:
     """Returns an outcome that has the same failure with as few faults as possible, and prints those
     faults."""
     failing = outcome
@@ -279,12 +292,12 @@ def _shrunk(outcome: Outcome) -> Outcome:
 
         def fails(plan: Sequence[Any]) -> bool:
             nonlocal failing
-            found = play(outcome.number, outcome.setting, plan=tuple(plan))
-            same = found.violation is not None and found.sort == outcome.sort
-            if same:
-                failing = found
+            attempt = play(outcome.number, outcome.setting, plan=tuple(plan))
+            is_same_failure = attempt.violation is not None and attempt.signature == outcome.signature
+            if is_same_failure:
+                failing = attempt
             progress.advance(f"{len(failing.plan)} faults")
-            return same
+            return is_same_failure
 
         shrink(outcome.plan, fails)
     sys.stdout.write(f"{len(failing.plan)} of {len(outcome.plan)} faults are needed:\n")
@@ -292,7 +305,7 @@ def _shrunk(outcome: Outcome) -> Outcome:
     return failing
 
 
-def _read(path: Path) -> SeedFile:
+def _read_seed_file(path: Path) -> SeedFile:
     try:
         file = decode(path.read_text(encoding="utf-8"))
     except OSError as error:
@@ -306,7 +319,7 @@ def _read(path: Path) -> SeedFile:
     return file
 
 
-def _record(path: Path, outcome: Outcome) -> None:
+def _save_seed_file(path: Path, outcome: Outcome) -> None:
     file = SeedFile(
         VERSION,
         outcome.number,
@@ -315,10 +328,10 @@ def _record(path: Path, outcome: Outcome) -> None:
         digest=outcome.digest,
         violation=outcome.violation,
     )
-    _write(path, file.encode())
+    _write_text(path, file.encode())
 
 
-def _write(path: Path, text: str) -> None:
+def _write_text(path: Path, text: str) -> None:
     try:
         path.write_text(text, encoding="utf-8")
     except OSError as error:
@@ -328,9 +341,9 @@ def _write(path: Path, text: str) -> None:
 # --- Many seeds ---------------------------------------------------------------------------------------
 
 
-def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Format) -> int:
+def _run_many_seeds(seeds: range, overrides: dict[str, Any], jobs: int, twice: bool, write: Format) -> int:
     # Unlike a lambda, a partial can be pickled for the worker processes.
-    totals, setting_of = Totals(), partial(_setting, given=given)
+    totals, setting_of = Totals(), partial(_draw_setting, given=overrides)
     code = DONE
     with Progress("seeds", len(seeds)) as progress:
         try:
@@ -339,8 +352,8 @@ def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Fo
                     totals.add(outcome)
                     if outcome.violation is not None:
                         code = FAILED
-                        progress.say(_failure(outcome))
-                    progress.advance(f"{progress.an_hour(totals.seeds)} an hour, {totals.failures} failed")
+                        progress.say(_format_failure(outcome))
+                    progress.advance(f"{progress.per_hour(totals.seeds)} an hour, {totals.failures} failed")
                     if totals.failures >= FAILURES_MAX:
                         progress.say(f"quorate: stopped after {FAILURES_MAX} failures")
                         break
@@ -354,8 +367,8 @@ def _many(seeds: range, given: dict[str, Any], jobs: int, twice: bool, write: Fo
     return trio.run(write_result, write, rows)
 
 
-def _failure(outcome: Outcome) -> str:
-    tail = [line for line in outcome.tail if not _FRAME.search(line)][-TAIL_SHOWN:]
+def _format_failure(outcome: Outcome) -> str:
+    tail = [line for line in outcome.tail if not _FRAME_LINE.search(line)][-TAIL_LINES:]
     return "\n".join(
         [
             *tail,
@@ -372,8 +385,8 @@ class Totals:
         self.seeds = 0
         self.failures = 0
         self._sums: Counter[str] = Counter()
-        self._named: dict[str, Counter[str]] = {
-            what: Counter() for what in ("workload", "history", "fault", "point", "journal")
+        self._counts_by_category: dict[str, Counter[str]] = {
+            category: Counter() for category in ("workload", "history", "fault", "point", "journal")
         }
 
     def add(self, outcome: Outcome) -> None:
@@ -382,11 +395,11 @@ class Totals:
         self._sums["calls"] += outcome.calls.total()
         self._sums["steps"] += outcome.steps
         self._sums["simulated seconds"] += outcome.simulated_ms // 1000
-        self._named["workload"] += outcome.calls
-        self._named["history"] += outcome.judged
-        self._named["fault"] += outcome.faults
-        self._named["point"] += outcome.points
-        self._named["journal"] += outcome.events
+        self._counts_by_category["workload"] += outcome.calls
+        self._counts_by_category["history"] += outcome.judged
+        self._counts_by_category["fault"] += outcome.faults
+        self._counts_by_category["point"] += outcome.points
+        self._counts_by_category["journal"] += outcome.events
 
     def rows(self, seconds: float) -> Iterator[Row]:
         sums = {
@@ -398,6 +411,6 @@ class Totals:
         }
         for name, count in sums.items():
             yield {"what": "run", "name": name, "count": count}
-        for what, counts in self._named.items():
+        for category, counts in self._counts_by_category.items():
             for name, count in sorted(counts.items()):
-                yield {"what": what, "name": name, "count": count}
+                yield {"what": category, "name": name, "count": count}

@@ -27,7 +27,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import attach
 from quorate.router.wire.status import Node
 
-NODE_S: Final = 5.0
+NODE_TIMEOUT_S: Final = 5.0
 """A node that takes longer than this to answer is left out of the archive."""
 _README: Final = """\
 nodes/NAME/status.json   the cluster and its groups, as the node sees them
@@ -61,27 +61,29 @@ async def support_bundle(
         The archive. Default: quorate-support-TIME.tar.gz in the working directory.
     """
     target = file or Path(time.strftime("quorate-support-%Y%m%d-%H%M%S.tar.gz"))
-    contents: dict[str, str] = {"README.txt": _README, "version.json": _json(versions())}
+    contents: dict[str, str] = {"README.txt": _README, "version.json": _to_json(versions())}
     problems: dict[str, str] = {}
     async with within_limit(common, changes=False) as client:
         nodes = (await status_of(client))["nodes"]
         async with trio.open_nursery() as nursery:
             for node in nodes:
-                nursery.start_soon(_ask, node, common, contents, problems)
-    contents["problems.json"] = _json(problems)
+                nursery.start_soon(_collect_from_node, node, common, contents, problems)
+    contents["problems.json"] = _to_json(problems)
     with trying_to(f"write {target}"):
-        _write(target, contents)
+        _write_archive(target, contents)
     answer = {"file": str(target), "nodes": len(nodes) - len(problems), "missing": sorted(problems)}
     write_answer(common.write, answer, str(target))
     return DONE
 
 
-async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]) -> None:
+async def _collect_from_node(
+    node: Node, common: CommonOptions, contents: dict[str, str], problems: dict[str, str]
+) -> None:
     """Adds a node's status, report and metrics to ``contents``, without user data. If that fails, records the
     reason in ``problems``."""
     name = node["name"]
-    problems[name] = f"no answer within {NODE_S:g} s"
-    with trio.move_on_after(NODE_S):
+    problems[name] = f"no answer within {NODE_TIMEOUT_S:g} s"
+    with trio.move_on_after(NODE_TIMEOUT_S):
         async with attach([node["client"]], **common.identity()) as client:
             try:
                 status = await status_of(client)
@@ -102,18 +104,18 @@ async def _ask(node: Node, common: CommonOptions, contents: dict[str, str], prob
         if status.get("database", {}).get("lost_writes"):  # The original text names a client.
             status["database"]["lost_writes"] = "a client has seen more; see the log"
         metrics = report.pop("metrics", None)
-        contents[f"nodes/{name}/status.json"] = _json(status)
-        contents[f"nodes/{name}/report.json"] = _json(report)
+        contents[f"nodes/{name}/status.json"] = _to_json(status)
+        contents[f"nodes/{name}/report.json"] = _to_json(report)
         if metrics is not None:
             contents[f"nodes/{name}/metrics.txt"] = metrics
         del problems[name]
 
 
-def _json(value: object) -> str:
+def _to_json(value: object) -> str:
     return json.dumps(value, indent=2, default=str) + "\n"
 
 
-def _write(target: Path, contents: Mapping[str, str]) -> None:
+def _write_archive(target: Path, contents: Mapping[str, str]) -> None:
     """Writes a new archive that only its owner can read. Raises OSError, also if the file exists."""
     descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with open(descriptor, "wb") as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:

@@ -17,7 +17,7 @@ from quorate.ops.cli.arguments import GlobalFormat
 from quorate.ops.cli.output import write_record
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire import codec
-from quorate.shards.runtime.process.interpreter import optimization
+from quorate.shards.runtime.process.interpreter import detect_optimization
 
 _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
 """Dependencies whose versions can affect Quorate's behaviour."""
@@ -44,14 +44,14 @@ def versions() -> dict[str, str | None]:
         "quorate": VERSION,
         "core": "interpreted" if file.suffix == ".py" else "compiled",
         "python": f"{platform.python_implementation()} {platform.python_version()}",
-        "python_build": optimization(),
+        "python_build": detect_optimization(),
         "system": platform.platform(),
-        **{name: _version(name) for name in _PACKAGES},
+        **{name: _package_version(name) for name in _PACKAGES},
         "directory": str(file.parents[2]),
     }
 
 
-def _version(package: str) -> str | None:
+def _package_version(package: str) -> str | None:
     try:
         return version(package)
     except PackageNotFoundError:

@@ -30,9 +30,14 @@ from quorate.ops.integrations.celery.results.chords import (
     shape_of,
     with_slack,
 )
-from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
+from quorate.ops.integrations.celery.results.retries import (
+    BackendDown,
+    call_with_retries,
+    is_transient,
+    logger,
+)
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
-from quorate.ops.integrations.clients import Shared, check_options, time_to_live, until_replaced
+from quorate.ops.integrations.clients import SharedHandles, check_options, suppress_if_replaced, time_to_live
 from quorate.ops.integrations.outages import default_timeout, outage_of
 from quorate.ops.integrations.parts import LargeMap
 from quorate.primitives.errors import TooLarge
@@ -45,7 +50,7 @@ CALL_SECONDS: Final = 30.0
 FIRST_READ_SECONDS: Final = 1.0
 """The minimum timeout for the first read of a wait, so that even a very short wait finds a task that has
 already finished."""
-LOOK_SECONDS: Final = 5.0
+POLL_READ_SECONDS: Final = 5.0
 """The timeout for the first read of ``get(timeout=0)``, which only checks whether the task has finished."""
 SMALL_PAYLOAD: Final = 16_384
 """An encoded state up to this length is replaced in one round trip, by a compare-and-set that carries both
@@ -89,12 +94,12 @@ class Options:
 
 def read_options(settings: Mapping[str, Any]) -> Options:
     """Returns the backend's own options. Raises ValueError for an unknown name or an invalid value."""
-    own = [field.name for field in fields(Options)]
-    check_options("result_backend_transport_options", settings, own)
-    return Options(**{name: settings[name] for name in own if name in settings})
+    option_names = [field.name for field in fields(Options)]
+    check_options("result_backend_transport_options", settings, option_names)
+    return Options(**{name: settings[name] for name in option_names if name in settings})
 
 
-class _Thread(threading.local):
+class _LastStored(threading.local):
     """The task state that the calling thread stored most recently."""
 
     key: str | None = None
@@ -134,7 +139,7 @@ class Backend(BaseKeyValueStoreBackend):
         settings = app.conf.result_backend_transport_options
         try:
             self._options: Final = read_options(settings)
-            self._large: Final = Shared(url, settings, partial(LargeMap, name=self._options.map))
+            self._large: Final = SharedHandles(url, settings, partial(LargeMap, name=self._options.map))
         except (TypeError, ValueError, TooLarge) as error:
             raise ImproperlyConfigured(f"Quorate's result backend: {error}") from error
         super().__init__(app, url=url, expires=expires, **kwargs)
@@ -142,9 +147,9 @@ class Backend(BaseKeyValueStoreBackend):
         self._failure_ttl: Final = self._ttl_of("result_failure_expires")
         self._chord_ttl: Final = self._ttl_of("result_chord_expires")
         self._heeds_outages: Final = "call_timeout" not in settings
-        self._insist: Final = partial(retrying, self._options.store_timeout)
-        self._chords: Final = Shared(url, settings, self._open_chords)
-        self._thread: Final = _Thread()
+        self._insist: Final = partial(call_with_retries, self._options.store_timeout)
+        self._chords: Final = SharedHandles(url, settings, self._open_chords)
+        self._thread: Final = _LastStored()
 
     def _open_chords(self, client: Client) -> Chords:
         large = LargeMap(client, self._options.map)
@@ -152,16 +157,16 @@ class Backend(BaseKeyValueStoreBackend):
             large, partial(self._ask_through, client), self._insist, self._chord_ttl, self.get_key_for_task
         )
 
-    def _ttl_of(self, setting: str, given: Any = None) -> float | None:
+    def _ttl_of(self, setting: str, value: Any = None) -> float | None:
         """Returns a setting in seconds, or None for no expiry. The default is ``result_expires``."""
-        given = self.app.conf.get(setting) if given is None else given
-        seconds = self.expires if given is None else self.prepare_expires(given)
+        value = self.app.conf.get(setting) if value is None else value
+        seconds = self.expires if value is None else self.prepare_expires(value)
         try:
             ttl = float(seconds or 0)
         except (TypeError, ValueError):
             ttl = math.nan
         if not ttl >= 0:
-            raise ImproperlyConfigured(f"{setting} is {given!r}: give seconds, a timedelta, or 0 for never")
+            raise ImproperlyConfigured(f"{setting} is {value!r}: give seconds, a timedelta, or 0 for never")
         return time_to_live(ttl or None)
 
     def as_uri(self, include_password: bool = False) -> str:
@@ -190,10 +195,10 @@ class Backend(BaseKeyValueStoreBackend):
         """Calls ``method``, which uses ``client``, and retries it until ``call_timeout`` expires. If that
         option is not set, raises BackendDown early during an outage."""
         if not self._heeds_outages:
-            return retrying(self._options.call_timeout, method, *arguments, **options)
+            return call_with_retries(self._options.call_timeout, method, *arguments, **options)
         outage = outage_of(client, self._options.map)
-        with outage.heeded(self.app.conf.broker_connection_timeout, BackendDown):
-            return retrying(default_timeout(CALL_SECONDS), method, *arguments, **options)
+        with outage.fail_fast(self.app.conf.broker_connection_timeout, BackendDown):
+            return call_with_retries(default_timeout(CALL_SECONDS), method, *arguments, **options)
 
     def get(self, key: str) -> Any:
         """Returns the payload under a key, or None."""
@@ -201,8 +206,8 @@ class Backend(BaseKeyValueStoreBackend):
 
     def mget(self, keys: Collection[str]) -> list[Any]:
         """Returns the payload under each key, or None."""
-        found = self._ask(LargeMap.get_many, keys)
-        return [found.get(key) for key in keys]
+        payloads = self._ask(LargeMap.get_many, keys)
+        return [payloads.get(key) for key in keys]
 
     def set(self, key: str, value: str | bytes) -> None:
         """Stores a payload, such as a saved group, for ``result_expires``."""
@@ -213,12 +218,12 @@ class Backend(BaseKeyValueStoreBackend):
         self._large.call(self._delete, key)
 
     def _delete(self, large: LargeMap, key: str) -> None:
-        ask = partial(self._ask_through, large.client)
-        while (found := ask(large.map.entry, key)) is not None:
-            if (payload := ask(large.whole, key, found.value)) is not None:
+        call = partial(self._ask_through, large.client)
+        while (entry := call(large.map.entry, key)) is not None:
+            if (payload := call(large.resolve, key, entry.value)) is not None:
                 self._leave_to_chord(payload)
-            if ask(large.map.remove, key, revision=found.revision):
-                ask(large.parts.discard, found.value)
+            if call(large.map.remove, key, revision=entry.revision):
+                call(large.parts.discard, entry.value)
                 return
 
     def _leave_to_chord(self, payload: str | bytes) -> None:
@@ -286,9 +291,9 @@ class Backend(BaseKeyValueStoreBackend):
             )
             if state not in states.EXCEPTION_STATES:
                 raise error from cause
-            short = {name: meta.get(name) for name in ("task_id", "status", "date_done")}
-            short |= {"result": self.prepare_exception(error), "traceback": None, "children": []}
-            self._put_unless_succeeded(key, self.encode(short), state, ttl)
+            short_meta = {name: meta.get(name) for name in ("task_id", "status", "date_done")}
+            short_meta |= {"result": self.prepare_exception(error), "traceback": None, "children": []}
+            self._put_unless_succeeded(key, self.encode(short_meta), state, ttl)
 
     def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
         """Stores a state unless the key already holds a success. A second run, after a lost worker, must not
@@ -297,7 +302,7 @@ class Backend(BaseKeyValueStoreBackend):
         previous = last.payload if last.key == key and is_small else None
 
         def put(large: LargeMap, timeout: float | None) -> bool:
-            with large.stored(key, payload, ttl, timeout=timeout) as value:
+            with large.prepare_value(key, payload, ttl, timeout=timeout) as value:
                 return self._put(large, key, previous, value, ttl)
 
         is_stored = self._large.call(partial(self._insist, put))
@@ -315,16 +320,16 @@ class Backend(BaseKeyValueStoreBackend):
         else:
             is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
         while not is_stored:
-            found: Any = call(entries.entry, key)
-            if found is None:
+            entry: Any = call(entries.entry, key)
+            if entry is None:
                 is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
                 continue
-            payload = call(large.whole, key, found.value)
+            payload = call(large.resolve, key, entry.value)
             if payload is not None and self.decode(payload)["status"] == states.SUCCESS:
                 return False
-            is_stored = call(entries.replace, key, value, revision=found.revision, ttl=ttl)
-            if is_stored and found.value != value:
-                call(large.parts.discard, found.value)
+            is_stored = call(entries.replace, key, value, revision=entry.revision, ttl=ttl)
+            if is_stored and entry.value != value:
+                call(large.parts.discard, entry.value)
         return True
 
     # --- Waiting ----------------------------------------------------------------------------------------
@@ -362,20 +367,22 @@ class Backend(BaseKeyValueStoreBackend):
         members. Celery then calls ``get`` on those members without a timeout, so a nested group is yielded
         only once all its tasks have finished."""
         members = list(result.results)
-        missing = [0] * len(members)
+        unfinished_counts = [0] * len(members)
         waiting: dict[str, list[tuple[int, Any]]] = {}
-        for at, member in enumerate(members):
+        for member_index, member in enumerate(members):
             for task in _tasks_in(member):
                 if not task._cache and not (task.ignored and task is not member):
-                    waiting.setdefault(task.id, []).append((at, task))
-                    missing[at] += 1
-        yield from (_outcome(member) for at, member in enumerate(members) if not missing[at])
+                    waiting.setdefault(task.id, []).append((member_index, task))
+                    unfinished_counts[member_index] += 1
+        yield from (
+            _outcome(member) for position, member in enumerate(members) if not unfinished_counts[position]
+        )
         for task_id, meta in self.get_many(waiting, **options):
-            for at, task in waiting[task_id]:
+            for member_index, task in waiting[task_id]:
                 task._maybe_set_cache(meta)
-                missing[at] -= 1
-                if not missing[at]:
-                    yield _outcome(members[at])
+                unfinished_counts[member_index] -= 1
+                if not unfinished_counts[member_index]:
+                    yield _outcome(members[member_index])
 
     def get_many(
         self,
@@ -395,39 +402,44 @@ class Backend(BaseKeyValueStoreBackend):
         ids = {self.get_key_for_task(task_id): task_id for task_id in task_ids}
         interval = interval or 0.5
         start = time.monotonic()
-        tick, ticks = start + interval, 0
+        next_tick, tick_count = start + interval, 0
         limit = math.inf if timeout is None else timeout
-        first_limit = max(limit, FIRST_READ_SECONDS) if limit > 0 else LOOK_SECONDS
+        first_limit = max(limit, FIRST_READ_SECONDS) if limit > 0 else POLL_READ_SECONDS
         while ids:
             client, large = self._large.current()
-            with until_replaced(client), KeyFollower(client, large.map, ids, self._options.watches) as keys:
-                while not keys.is_over:
+            with (
+                suppress_if_replaced(client),
+                KeyFollower(client, large.map, ids, self._options.watches) as keys,
+            ):
+                while not keys.is_finished:
                     now = time.monotonic()
                     deadline = start + (limit if keys.has_read else first_limit)
                     if now >= deadline:
                         raise WaitTimeout("The operation timed out.")
-                    if now >= tick:
-                        tick, ticks = now + interval, ticks + 1
-                        if max_iterations and ticks >= max_iterations and keys.has_read:
+                    if now >= next_tick:
+                        next_tick, tick_count = now + interval, tick_count + 1
+                        if max_iterations and tick_count >= max_iterations and keys.has_read:
                             return
                         if on_interval is not None:
                             # The callback reads the parent tasks of a chain, which can fail in an outage.
                             with suppress(BackendDown):
                                 on_interval()
-                    for key, found in keys.changes(min(tick, deadline) - now):
-                        payload = self._whole(large, key, found, None if timeout is None else first_limit)
+                    for key, stored_value in keys.changes(min(next_tick, deadline) - now):
+                        payload = self._whole(
+                            large, key, stored_value, None if timeout is None else first_limit
+                        )
                         if payload is None:
                             continue
                         meta = self.decode_result(payload)
                         if on_message is not None:
                             on_message(meta)
                         if meta["status"] in READY_STATES:
-                            keys.finished(key)
+                            keys.mark_finished(key)
                             yield ids.pop(key), meta
 
-    def _whole(self, large: LargeMap, key: str, found: Any, seconds: float | None) -> Any:
+    def _whole(self, large: LargeMap, key: str, stored_value: Any, seconds: float | None) -> Any:
         try:
-            return retrying(seconds, large.whole, key, found)
+            return call_with_retries(seconds, large.resolve, key, stored_value)
         except TimeoutError as error:
             raise WaitTimeout("The operation timed out.") from error
 
@@ -496,12 +508,12 @@ class Backend(BaseKeyValueStoreBackend):
             raise ChordError(f"chord {group_id} expired before its header finished: {remedy}")
         ids = list(ids_in(header))
         metas: dict[str, Meta] = {}
-        for key_of in self._chords.call(Chords.places, self.get_key_for_chord(group_id), run):
+        for key_of in self._chords.call(Chords.result_key_functions, self.get_key_for_chord(group_id), run):
             metas |= self._finished({key_of(one): one for one in ids if one not in metas})
 
-        def value(part: str | Shape) -> Any:
+        def result_of(part: str | Shape) -> Any:
             if not isinstance(part, str):
-                return [value(one) for one in part]
+                return [result_of(one) for one in part]
             if part not in metas:
                 raise ChordError(f"the result of task {part} is gone: {remedy}")
             result = metas[part]["result"]
@@ -510,14 +522,16 @@ class Backend(BaseKeyValueStoreBackend):
                 raise ChordError(f"Dependency {part} raised {result!r}") from cause
             return result
 
-        return [value(part) for part in header]
+        return [result_of(part) for part in header]
 
-    def _finished(self, ids: dict[str, str]) -> dict[str, Meta]:
-        """Reads the tasks in ``ids``, which maps keys to task ids. Returns the records of the finished tasks,
-        by task id."""
-        found = self._large.call(partial(self._insist, LargeMap.get_many), ids) if ids else {}
+    def _finished(self, ids_by_key: dict[str, str]) -> dict[str, Meta]:
+        """Reads the tasks in ``ids_by_key``, which maps keys to task ids. Returns the records of the finished
+        tasks, by task id."""
+        payloads = (
+            self._large.call(partial(self._insist, LargeMap.get_many), ids_by_key) if ids_by_key else {}
+        )
         try:
-            metas = {ids[str(key)]: self.decode_result(payload) for key, payload in found.items()}
+            metas = {ids_by_key[str(key)]: self.decode_result(payload) for key, payload in payloads.items()}
         except Exception as error:
             raise ChordError(f"Join error: {error!r}") from error
         return {task_id: meta for task_id, meta in metas.items() if meta["status"] in states.READY_STATES}

@@ -19,8 +19,8 @@ from uuid import uuid4
 
 from celery.utils.log import get_logger
 
-from quorate.ops.integrations.celery.schedules import changed, resumed, skipped_runs, utc
-from quorate.ops.integrations.celery.sending import SendsOnce
+from quorate.ops.integrations.celery.schedules import copy_entry, find_skipped_runs, resume_entry, to_utc
+from quorate.ops.integrations.celery.sending import AtMostOnceScheduler
 from quorate.ops.integrations.celery.timetable import (
     LAST,
     MISSED,
@@ -30,7 +30,7 @@ from quorate.ops.integrations.celery.timetable import (
     MissedRun,
     Timetable,
     check_name,
-    periodic,
+    parse_periodic,
 )
 from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.mirror import Mirror
@@ -44,8 +44,8 @@ CALL_TIMEOUT_S: Final = 30.0
 TICK_S: Final = 1.0
 """The longest wait in a tick. It is short because Celery checks for a stop request only between ticks."""
 HISTORY_S: Final = 60.0
-KEPT_MISSED: Final = 1000
-STEPS: Final = 100
+MISSED_RUNS_MAX: Final = 1000
+STEPS_MAX: Final = 100
 """The most steps that beat puts into one transaction. The cluster allows 128."""
 
 
@@ -65,7 +65,7 @@ class _Plan:
     """When to ask the entry whether it is due, on the monotonic clock."""
 
 
-class Scheduler(SendsOnce):
+class Scheduler(AtMostOnceScheduler):
     """Sends the entries of ``beat_schedule`` and of the :class:`Timetable` while it holds beat's lock.
 
     No run is sent twice. A run that beat recorded but may not have sent is listed as missed, and logged.
@@ -172,7 +172,7 @@ class Scheduler(SendsOnce):
         self._mirror = Mirror(self._stored.client, self._stored.entries, self._woken.set)
         self._added.clear()
         for name, entry in list(self.data.items()):
-            self.data[name] = changed(entry, last_run_at=entry.default_now())
+            self.data[name] = copy_entry(entry, last_run_at=entry.default_now())
 
     # --- Being the sender -----------------------------------------------------------------------------
 
@@ -185,8 +185,8 @@ class Scheduler(SendsOnce):
             self._asking.add_done_callback(lambda _: self._woken.set())
         if not self._asking.done():
             return False
-        asked, self._asking = self._asking, None
-        self._grant = asked.result()
+        request, self._asking = self._asking, None
+        self._grant = request.result()
         self._check_lock()
         self._fence = self._stored.runs.put(SENDER, self._grant.token, timeout=CALL_TIMEOUT_S)
         self._stored.runs.keep_history(HISTORY_S, timeout=CALL_TIMEOUT_S)
@@ -230,7 +230,7 @@ class Scheduler(SendsOnce):
                 continue
             try:
                 check_name(name)
-                entry = periodic(stored.value)
+                entry = parse_periodic(stored.value)
                 self._added[name] = self.Entry(
                     name,
                     entry.task,
@@ -250,20 +250,20 @@ class Scheduler(SendsOnce):
         sources = {**self.data, **self._added}
         for name in self._plans.keys() - sources.keys():
             del self._plans[name]
-        gone = self._last_runs.keys() - sources.keys()
-        steps: list[Put | Remove] = [Remove(LAST + name) for name in gone]
-        for name in gone:
+        removed_names = self._last_runs.keys() - sources.keys()
+        steps: list[Put | Remove] = [Remove(LAST + name) for name in removed_names]
+        for name in removed_names:
             del self._last_runs[name]
         for name, source in sources.items():
             if name in self._plans and self._plans[name].source is source:
                 continue
             if name not in self._last_runs:
-                last = LastRun(utc(source.last_run_at), source.total_run_count, repr(source.schedule))
+                last = LastRun(to_utc(source.last_run_at), source.total_run_count, repr(source.schedule))
                 self._last_runs[name] = last
                 steps.append(Put(LAST + name, asdict(last)))
-            self._plans[name] = _Plan(source, resumed(source, self._last_runs[name]))
-        for start in range(0, len(steps), STEPS):
-            self._write(*steps[start : start + STEPS])
+            self._plans[name] = _Plan(source, resume_entry(source, self._last_runs[name]))
+        for start in range(0, len(steps), STEPS_MAX):
+            self._write(*steps[start : start + STEPS_MAX])
 
     def _send_due(self) -> float:
         self._read_changes()
@@ -290,17 +290,17 @@ class Scheduler(SendsOnce):
         """Records a run as being sent, sends it, and then removes that record."""
         producer = self._connect()
         self._check_lock()
-        entry, before = plan.entry, self._last_runs[name]
-        last = LastRun(utc(entry.default_now()), before.count + 1, repr(entry.schedule))
+        entry, previous_run = plan.entry, self._last_runs[name]
+        last = LastRun(to_utc(entry.default_now()), previous_run.count + 1, repr(entry.schedule))
         task_id = str(entry.options.get("task_id") or uuid4())
         note = MissedRun(name, str(entry.task), last.at, "interrupted", number=last.count, task_id=task_id)
-        key = _key(last.at)
+        key = _new_run_key(last.at)
         steps = [Put(LAST + name, asdict(last)), Put(SENDING + key, asdict(note))]
-        skipped = skipped_runs(entry, before, last)
+        skipped = find_skipped_runs(entry, previous_run, last)
         if skipped is not None:
-            steps.append(Put(MISSED + _key(skipped.at), asdict(skipped)))
+            steps.append(Put(MISSED + _new_run_key(skipped.at), asdict(skipped)))
         self._write(*steps)
-        self._last_runs[name], plan.entry = last, resumed(plan.source, last)
+        self._last_runs[name], plan.entry = last, resume_entry(plan.source, last)
         if skipped is not None:
             logger.warning("beat: skipped %d runs of %r from %s on", skipped.runs, name, skipped.at)
         self._check_lock()
@@ -319,7 +319,7 @@ class Scheduler(SendsOnce):
             headers = {**(entry.options.get("headers") or {}), "beat_run": note.number}
             options = {**entry.options, "task_id": note.task_id, "headers": headers}
             # Monitoring tools patch apply_entry.
-            self.apply_entry(changed(entry, options=options), producer=producer)
+            self.apply_entry(copy_entry(entry, options=options), producer=producer)
         except Exception as error:
             logger.exception("beat: cannot send run %d of %r", note.number, entry.name)
             self._error = error
@@ -356,9 +356,9 @@ class Scheduler(SendsOnce):
             self._trim_missed()
 
     def _trim_missed(self) -> None:
-        excess = self._stored.runs.size(prefix=MISSED, timeout=CALL_TIMEOUT_S) - KEPT_MISSED
+        excess = self._stored.runs.size(prefix=MISSED, timeout=CALL_TIMEOUT_S) - MISSED_RUNS_MAX
         if excess > 0:
-            oldest = self._stored.runs.prefix(MISSED, limit=min(excess, STEPS), timeout=CALL_TIMEOUT_S)
+            oldest = self._stored.runs.prefix(MISSED, limit=min(excess, STEPS_MAX), timeout=CALL_TIMEOUT_S)
             self._write(*(Remove(key) for key, _ in oldest))
 
 
@@ -366,6 +366,6 @@ def _report_invalid(name: object, error: Exception) -> None:
     logger.error("beat: leaves out the entry %r: %s", name, error)
 
 
-def _key(at: datetime) -> str:
+def _new_run_key(run_time: datetime) -> str:
     """Returns a new key for a run. Keys are in the order of their times."""
-    return f"{at.isoformat(timespec='microseconds')} {uuid4().hex}"
+    return f"{run_time.isoformat(timespec='microseconds')} {uuid4().hex}"

@@ -12,7 +12,7 @@ from django.db import Error as DatabaseError
 from django_celery_beat import schedulers
 from kombu.exceptions import OperationalError
 
-from quorate.ops.integrations.celery.sending import SendsOnce
+from quorate.ops.integrations.celery.sending import AtMostOnceScheduler
 from quorate.ops.integrations.celery.timetable import Timetable
 from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import TRANSIENT
@@ -24,7 +24,7 @@ CALL_TIMEOUT_S: Final = 5.0
 logger: Final = get_logger("celery.beat.quorate")
 
 
-class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
+class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
     """``celery beat -S quorate.celery:DatabaseScheduler``. It uses the same lock and settings as
     ``Scheduler``.
 
@@ -56,8 +56,8 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
                 logger.info("beat: waits for the lock %r", lock.name)
                 self._asking = self._stored.client.submit(lock.acquire)
             if wait([self._asking], TICK_S).done:
-                asked, self._asking = self._asking, None
-                self._grant = asked.result()
+                lock_request, self._asking = self._asking, None
+                self._grant = lock_request.result()
                 self._read_anew()
                 logger.info("beat: has the lock %r, and sends from now on", lock.name)
         except TRANSIENT as error:
@@ -76,12 +76,14 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         entry.last_run_at = model.last_run_at  # The entries before and after a run share their model.
         if not (state := super().is_due(entry))[0]:
             return state
-        unchanged = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
+        unchanged_row = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
         try:
             # Probe the cluster, which may also be the broker.
             self._stored.lock.holder(timeout=CALL_TIMEOUT_S)
             self._connect()
-            if unchanged.update(last_run_at=entry._default_now(), total_run_count=model.total_run_count + 1):
+            if unchanged_row.update(
+                last_run_at=entry._default_now(), total_run_count=model.total_run_count + 1
+            ):
                 return state
             self._read_anew()
         except (*TRANSIENT, DatabaseError, OperationalError) as error:
@@ -98,8 +100,8 @@ class DatabaseScheduler(SendsOnce, schedulers.DatabaseScheduler):
         stale row."""
         try:
             for key, model in list(self._sent.items()):
-                behind = self.Model.objects.filter(pk=key, total_run_count__lt=model.total_run_count)
-                behind.update(last_run_at=model.last_run_at, total_run_count=model.total_run_count)
+                stale_row = self.Model.objects.filter(pk=key, total_run_count__lt=model.total_run_count)
+                stale_row.update(last_run_at=model.last_run_at, total_run_count=model.total_run_count)
                 del self._sent[key]
         except DatabaseError as error:
             logger.warning("beat: checks the last runs later: %r", error)

@@ -26,17 +26,17 @@ def patch_kombu(transport: str) -> None:
     """Makes kombu open Quorate's URLs with the class at ``transport``. kombu 5.5 to 5.7 has no entry point
     for transports."""
     TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, transport))
-    urls.sanitize_url = _sanitized
-    connection.parse_url = _parsed
+    urls.sanitize_url = _patched_sanitize_url
+    connection.parse_url = _patched_parse_url
 
 
-def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
+def _patched_sanitize_url(url: Any, *args: Any, **kwargs: Any) -> Any:
     """Replaces kombu's ``sanitize_url``, and leaves Quorate URLs unchanged. kombu before 5.7 cannot parse a
     URL with several hosts, which makes ``celery report`` fail."""
     return url if is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
 
 
-def _parsed(url: Any) -> Any:
+def _patched_parse_url(url: Any) -> Any:
     """Replaces kombu's ``parse_url``, and passes a Quorate URL through whole. On failover to the next of
     several URLs, kombu 5.5 to 5.7 parses the URL even if its transport does its own parsing."""
     if is_cluster_url(url):
@@ -73,9 +73,9 @@ def patch_flower(broker: Callable[[str, Mapping[str, Any]], object]) -> None:
         return
     original: Any = factory.__new__
 
-    def choose(kind: type, *arguments: Any, **options: Any) -> Any:
+    def create_broker(kind: type, *arguments: Any, **options: Any) -> Any:
         if arguments and is_cluster_url(arguments[0]):
             return broker(arguments[0], options.get("broker_options") or {})
         return original(kind, *arguments, **options)
 
-    factory.__new__ = staticmethod(choose)  # type: ignore[assignment]
+    factory.__new__ = staticmethod(create_broker)  # type: ignore[assignment]

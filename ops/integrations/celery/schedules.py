@@ -13,70 +13,77 @@ from quorate.ops.integrations.celery.timetable import LastRun, MissedRun
 
 MAX_COUNTED: Final = 10_000
 _MINUTE: Final = timedelta(minutes=1)
-_SHIFT: Final = timedelta(hours=2)
+_MAX_CLOCK_SHIFT: Final = timedelta(hours=2)
 """The largest amount by which any time zone changes its clocks."""
 
 
-def utc(at: datetime) -> datetime:
+def to_utc(moment: datetime) -> datetime:
     """Converts a time to UTC. Like Celery, this treats a time without a zone as UTC."""
-    return at.replace(tzinfo=UTC) if at.tzinfo is None else at.astimezone(UTC)
+    return moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
 
 
-def _in_zone_of(entry: Any, at: datetime) -> datetime:
+def _to_entry_zone(entry: Any, moment: datetime) -> datetime:
     """Converts a time to the entry's time zone. Some Celery versions evaluate a crontab in whatever zone the
     last run's time has."""
     zone = entry.default_now().tzinfo
-    return at.astimezone(UTC).replace(tzinfo=None) if zone is None else at.astimezone(zone)
+    return moment.astimezone(UTC).replace(tzinfo=None) if zone is None else moment.astimezone(zone)
 
 
-def changed(entry: Any, **fields: Any) -> Any:
+def copy_entry(entry: Any, **fields: Any) -> Any:
     """Returns a copy of an entry with some fields replaced. ``copy.copy`` would strip the app from the
     schedule that both entries share."""
     return type(entry)(**dict(entry, **fields))
 
 
-def resumed(source: Any, last: LastRun) -> Any:
+def resume_entry(source: Any, last: LastRun) -> Any:
     """Returns a copy of an entry that continues after the run ``last``. For an interval schedule, the last
     run's time is in UTC: Celery before 5.7 would measure by the local clock, and pause for an hour when the
     clocks go back."""
     is_interval = type(source.schedule) is schedules.schedule and not source.schedule.relative
-    at = utc(last.at) if is_interval else _in_zone_of(source, last.at)
-    return changed(source, last_run_at=at, total_run_count=last.count)
+    last_run_at = to_utc(last.at) if is_interval else _to_entry_zone(source, last.at)
+    return copy_entry(source, last_run_at=last_run_at, total_run_count=last.count)
 
 
-def skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
+def find_skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
     """Returns the runs that were due between the runs ``before`` and ``last``. Returns None if there were
     none, if the schedule has changed, or if it is neither an interval nor a crontab."""
     if before.schedule != last.schedule:
         return None
     if type(entry.schedule) is schedules.schedule and entry.schedule.seconds > 0:
-        first = before.at + entry.schedule.run_every
-        due = (last.at - before.at) // entry.schedule.run_every
+        first_due_at = before.at + entry.schedule.run_every
+        due_count = (last.at - before.at) // entry.schedule.run_every
     elif type(entry.schedule) is schedules.crontab:
-        first = at = _next_after(entry, before.at)
-        due = 0
-        while at <= last.at and due <= MAX_COUNTED:
-            at, due = _next_after(entry, at), due + 1
+        first_due_at = due_at = _next_run_after(entry, before.at)
+        due_count = 0
+        while due_at <= last.at and due_count <= MAX_COUNTED:
+            due_at, due_count = _next_run_after(entry, due_at), due_count + 1
     else:
         return None
-    return MissedRun(entry.name, str(entry.task), first, "skipped", runs=due - 1) if due > 1 else None
+    return (
+        MissedRun(entry.name, str(entry.task), first_due_at, "skipped", runs=due_count - 1)
+        if due_count > 1
+        else None
+    )
 
 
-def _next_after(entry: Any, at: datetime) -> datetime:
+def _next_run_after(entry: Any, run_at: datetime) -> datetime:
     """Returns when a running beat would next send a crontab entry after the given run."""
-    table, last_run_at = copy(entry.schedule), _in_zone_of(entry, at)
-    table.app, table.tz = entry.app, entry.schedule.tz
+    crontab, last_run_at = copy(entry.schedule), _to_entry_zone(entry, run_at)
+    crontab.app, crontab.tz = entry.app, entry.schedule.tz
 
-    def remaining(now: datetime) -> timedelta:
-        table.nowfun = lambda: _in_zone_of(entry, now)
-        left: timedelta = table.remaining_estimate(last_run_at)
-        return left
+    def time_until_due(now: datetime) -> timedelta:
+        crontab.nowfun = lambda: _to_entry_zone(entry, now)
+        time_left: timedelta = crontab.remaining_estimate(last_run_at)
+        return time_left
 
-    estimate = at + remaining(at)
-    if _in_zone_of(entry, at - _SHIFT).utcoffset() == _in_zone_of(entry, estimate + _SHIFT).utcoffset():
+    estimate = run_at + time_until_due(run_at)
+    if (
+        _to_entry_zone(entry, run_at - _MAX_CLOCK_SHIFT).utcoffset()
+        == _to_entry_zone(entry, estimate + _MAX_CLOCK_SHIFT).utcoffset()
+    ):
         return estimate
     # Celery's estimate may be off by a daylight saving change. So poll minute by minute, as beat would.
-    now = max(at, estimate - _SHIFT).replace(second=0, microsecond=0) + _MINUTE
-    while remaining(now) > timedelta() and now < estimate + _SHIFT:
+    now = max(run_at, estimate - _MAX_CLOCK_SHIFT).replace(second=0, microsecond=0) + _MINUTE
+    while time_until_due(now) > timedelta() and now < estimate + _MAX_CLOCK_SHIFT:
         now += _MINUTE
     return now

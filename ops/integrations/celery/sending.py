@@ -13,7 +13,7 @@ IDLE_S: Final = 30.0
 connection may be dead, and a failed send is never retried."""
 
 
-class SendsOnce(beat.Scheduler):
+class AtMostOnceScheduler(beat.Scheduler):
     """Turns off Celery's retry of a publish, which would repeat a message that the broker already has.
 
     That retry also replaces a broken connection, so this class does that instead.

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from quorate.ops.integrations.celery.broker.envelopes import headers_of, time_of
+from quorate.ops.integrations.celery.broker.envelopes import headers_of, parse_time
 from quorate.ops.integrations.celery.broker.options import Options, read_options, read_url
-from quorate.ops.integrations.celery.broker.publishing import withheld
+from quorate.ops.integrations.celery.broker.publishing import withhold_messages
 from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
 from quorate.ops.integrations.celery.transport import Transport
-from quorate.ops.integrations.clients import Shared
+from quorate.ops.integrations.clients import SharedHandles
 from quorate.primitives.handles import steps
 from quorate.primitives.wire.together import split_name
 from quorate.router.blocking.handles_generated import Client
@@ -28,33 +28,35 @@ class WaitingTask:
     eta: datetime
 
 
-def _broker(app: Any) -> tuple[Shared[Client], Options]:
+def _broker(app: Any) -> tuple[SharedHandles[Client], Options]:
     """Returns the client and the options of an app's broker."""
     with app.connection_for_write() as connection:
         if not isinstance(connection.transport, Transport):
             raise ValueError(f"the broker is {connection.as_uri()}; set broker_url to a quorate:// URL")  # noqa: TRY004
         settings = connection.transport_options
-        return Shared(read_url(connection), settings, lambda client: client), read_options(settings)
+        return SharedHandles(read_url(connection), settings, lambda client: client), read_options(settings)
 
 
 def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
     """Returns the tasks that wait for their ETA in ``queue``, or in all queues. This reads every message of
     those queues."""
     shared, options = _broker(app)
-    return shared.call(_waiting, options, app, queue)
+    return shared.call(_list_waiting, options, app, queue)
 
 
-def _waiting(client: Client, options: Options, app: Any, queue: str | None) -> list[WaitingTask]:
+def _list_waiting(client: Client, options: Options, app: Any, queue: str | None) -> list[WaitingTask]:
     topology = Topology(client, options)
-    with broker_outage(client, options).heeded(app.conf.broker_connection_timeout):
-        found = []
+    with broker_outage(client, options).fail_fast(app.conf.broker_connection_timeout):
+        waiting_tasks = []
         for name in topology.queues() if queue is None else [queue]:
             for task in topology.work_queue(name).tasks(timeout=options.call_timeout):
                 headers = headers_of(task.value)
-                eta = time_of(headers.get("eta"))
+                eta = parse_time(headers.get("eta"))
                 if task.state != "dead" and eta is not None and eta > app.now():
-                    found.append(WaitingTask(str(headers.get("id")), str(headers.get("task")), name, eta))
-    return found
+                    waiting_tasks.append(
+                        WaitingTask(str(headers.get("id")), str(headers.get("task")), name, eta)
+                    )
+    return waiting_tasks
 
 
 def step(together: Any, signature: Any) -> steps.Step[int]:
@@ -72,7 +74,7 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     if together.namespace != client.namespace:
         remedy = "connect the client to" if is_client else "open the key in"
         raise ValueError(f"the broker's namespace is {client.namespace!r}; {remedy} that namespace")
-    with withheld() as submissions:
+    with withhold_messages() as submissions:
         signature.apply_async()
     if len(submissions) != 1:
         raise ValueError(f"{signature!r} is {len(submissions)} messages; give a step for each task")
@@ -81,10 +83,10 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     if is_client:
         name = full_name
     elif key != together.key:
-        wanted = {name.removeprefix(f"{options.prefix}queue/"): together.key}
+        suggested_option = {name.removeprefix(f"{options.prefix}queue/"): together.key}
         raise ValueError(
             f"the task's queue is not co-located under the key {together.key!r}; in all programs, set"
-            f" broker_transport_options = {{'together': {wanted}}}, or pass the client here and"
+            f" broker_transport_options = {{'together': {suggested_option}}}, or pass the client here and"
             " across_groups=True to transact"
         )
     return steps.step(together.work_queue(name, attempts=options.attempts).submit, value, **settings)

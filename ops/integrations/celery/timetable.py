@@ -20,7 +20,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from celery import schedules
 
-from quorate.ops.integrations.clients import Shared, check_options, check_seconds, is_cluster_url
+from quorate.ops.integrations.clients import SharedHandles, check_options, check_seconds, is_cluster_url
 from quorate.primitives.wire.codec import as_builtins
 from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
@@ -61,17 +61,17 @@ class Periodic:
             return schedules.schedule(timedelta(seconds=seconds), app=app)
         try:
             minute, hour, day, month, weekday = self.cron.split()
-            table = schedules.crontab(minute, hour, weekday, day, month, app=app)
+            crontab = schedules.crontab(minute, hour, weekday, day, month, app=app)
         except (AttributeError, ValueError, schedules.ParseException) as error:
             remedy = "give minute, hour, day, month and weekday (0 to 6), as in '0 4 * * *'"
             raise ValueError(f"cron is {self.cron!r} ({error}); {remedy}") from None
         if self.timezone is not None:
             try:
-                table.tz = ZoneInfo(self.timezone)
+                crontab.tz = ZoneInfo(self.timezone)
             except (OSError, TypeError, ValueError, ZoneInfoNotFoundError):
                 raise ValueError(f"timezone is {self.timezone!r}; give a name like 'Europe/Paris'") from None
-            table.nowfun = partial(datetime.now, table.tz)
-        return table
+            crontab.nowfun = partial(datetime.now, crontab.tz)
+        return crontab
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class MissedRun:
     """The error, for ``failed``."""
 
 
-class Stored:
+class BeatHandles:
     """The handles of beat's lock and data in one cluster."""
 
     def __init__(self, client: Client, name: str) -> None:
@@ -134,10 +134,10 @@ class Timetable:
         name = app.conf.get("beat_quorate_name", "celery beat")
         if not isinstance(name, str) or not name:
             raise ValueError(f"beat_quorate_name is {name!r}; give a text such as 'shop beat'")
-        self._shared: Final = Shared(*_connection(app.conf), partial(Stored, name=name))
+        self._shared: Final = SharedHandles(*_connection_settings(app.conf), partial(BeatHandles, name=name))
 
     @property
-    def stored(self) -> Stored:
+    def stored(self) -> BeatHandles:
         """The handles of beat's lock and data, in the cluster that currently serves the URL's addresses.
 
         :meta private:
@@ -215,8 +215,8 @@ class Timetable:
 
     def entries(self) -> dict[str, Periodic]:
         """Returns the entries that programs have put. Skips invalid values, which beat reports in its log."""
-        found = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
-        return {str(name): periodic(value) for name, value in found if _is_entry(value)}
+        items = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
+        return {str(name): parse_periodic(value) for name, value in items if _is_entry(value)}
 
     def last_runs(self) -> dict[str, LastRun]:
         """Returns the last run of each entry that a beat has seen, also of those in ``beat_schedule``."""
@@ -232,8 +232,8 @@ class Timetable:
 
     def records(self, prefix: str) -> dict[str, dict[str, Any]]:
         """Returns the values stored under a key prefix, keyed by the rest of their keys."""
-        found = self._shared.call(lambda stored: list(stored.runs.prefix(prefix, timeout=self._timeout)))
-        return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in found}
+        items = self._shared.call(lambda stored: list(stored.runs.prefix(prefix, timeout=self._timeout)))
+        return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in items}
 
 
 def check_name(name: object) -> None:
@@ -242,7 +242,7 @@ def check_name(name: object) -> None:
         raise ValueError(f"the name of an entry is {name!r}; give a text of 1 to {MAX_NAME_BYTES} bytes")
 
 
-def periodic(value: Any) -> Periodic:
+def parse_periodic(value: Any) -> Periodic:
     """Converts a stored map value to an entry. Raises ValueError if its fields are not those of an entry."""
     if not _is_entry(value):
         raise ValueError(f"{value!r} is not an entry; put it again with Scheduler.timetable(app).put")
@@ -253,7 +253,7 @@ def _is_entry(value: object) -> bool:
     return isinstance(value, dict) and {"task"} <= value.keys() <= {part.name for part in fields(Periodic)}
 
 
-def _connection(conf: Any) -> tuple[str | None, Mapping[str, Any]]:
+def _connection_settings(conf: Any) -> tuple[str | None, Mapping[str, Any]]:
     """Returns beat's own URL and options, or else those of the broker or of the result backend."""
     options = conf.get("beat_quorate_options") or {}
     check_options("beat_quorate_options", options)
@@ -261,12 +261,12 @@ def _connection(conf: Any) -> tuple[str | None, Mapping[str, Any]]:
         if not is_cluster_url(url):
             raise ValueError(f"beat_quorate_url is {url!r}; give a URL like 'quorate://HOST:PORT/NAMESPACE'")
         return url, options
-    for url, inherited in (
+    for url, inherited_options in (
         (conf.broker_write_url, conf.broker_transport_options),
         (conf.result_backend, conf.result_backend_transport_options),
     ):
         if is_cluster_url(url):
-            return url, {**(inherited or {}), **options}
+            return url, {**(inherited_options or {}), **options}
     if not os.environ.get("QUORATE_URL"):
         raise ValueError(
             "neither the broker nor the result backend is a Quorate cluster; "

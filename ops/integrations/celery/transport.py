@@ -34,7 +34,7 @@ from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES, broker_outage
 from quorate.ops.integrations.celery.patches import FLOWER_MODULE, patch_flower
-from quorate.ops.integrations.clients import Shared, is_replaced
+from quorate.ops.integrations.clients import SharedHandles, is_replaced
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task
 from quorate.primitives.version import VERSION
 from quorate.router.blocking.handles_generated import Client
@@ -91,7 +91,7 @@ class Transport(base.Transport):
         super().__init__(client, **options)
         self._url: Final = read_url(client)
         self._options: Final = read_options(client.transport_options)
-        self._cluster: Final = Shared(self._url, client.transport_options, lambda cluster: cluster)
+        self._cluster: Final = SharedHandles(self._url, client.transport_options, lambda cluster: cluster)
         if _is_worker():  # A worker creates a transport before it starts its pool and its bootsteps.
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
@@ -119,7 +119,7 @@ class Transport(base.Transport):
     def _connect(self, cluster: Client) -> ConnectionState:
         seconds, outage = self.client.connect_timeout, broker_outage(cluster, self._options)
         if not is_in_task():
-            with outage.heeded(seconds):
+            with outage.fail_fast(seconds):
                 cluster.reach(timeout=seconds or self._options.call_timeout)
         return ConnectionState(self.client, cluster, self._options, outage)
 
@@ -148,7 +148,7 @@ class Transport(base.Transport):
     def register_with_event_loop(self, connection: ConnectionState, loop: Any) -> None:
         """Lets the worker's event loop run the callbacks."""
         if _is_worker():
-            connection.is_of_worker = True
+            connection.belongs_to_worker = True
             note_event_loop()
         connection.inbox.attach(loop)
 

@@ -17,7 +17,7 @@ from heapq import nsmallest
 from typing import Final
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.host.rows.layout import HostTable, after, host_prefix
+from quorate.primitives.host.rows.layout import HostTable, host_prefix, prefix_end
 from quorate.primitives.host.rows.tables import Rows, Sink
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import U64, encode_answer
@@ -58,7 +58,7 @@ class _Run:
         """The revision of the first command."""
         self.target: Final = target
 
-    def at(self, sequence: int) -> bytes:
+    def answer_at(self, sequence: int) -> bytes:
         """Encodes the OK answer of the command with this sequence number."""
         return encode_answer(Code.OK, self.revision + sequence - self.first)
 
@@ -67,12 +67,12 @@ class DeduplicationTable:
     """The deduplication table of a session in a slot. It changes only when a command is applied."""
 
     __slots__ = (
-        "_below",
-        "_in_runs",
+        "_below_floor",
         "_rows",
+        "_run_answer_count",
         "_runs",
         "_saved",
-        "_single",
+        "_single_answers",
         "dirty",
         "floor",
         "is_loaded",
@@ -93,20 +93,20 @@ class DeduplicationTable:
         self.floor = 0
         """The client has acknowledged all answers up to this sequence number, except for those still stored.
         Invariant: ``floor <= last``."""
-        self._single: dict[int, tuple[bytes, Target | None]] = {}
+        self._single_answers: dict[int, tuple[bytes, Target | None]] = {}
         """The stored answers that are not part of a :class:`_Run`, by sequence number, each with the
         partition that its command addressed. A long answer that is only in the store appears as
         :data:`_WRITTEN`."""
         self._runs: list[_Run] = []
         """The runs of plain OK answers, in ascending order. Invariant: ``floor < run.first <= run.last``."""
-        self._in_runs = 0
+        self._run_answer_count = 0
         """The number of answers in runs: ``sum(run.last - run.first + 1 for run in _runs)``."""
         self.pending: dict[int, Target] = {}
         """The commands that wait for a deferred reply: the partition that each addressed, by sequence
         number."""
-        self._below: dict[int, None] = {}
+        self._below_floor: dict[int, None] = {}
         """The sequence numbers ``<= floor`` whose answers are still stored. Invariant: each is a key of
-        ``_single``."""
+        ``_single_answers``."""
         self._saved: dict[int, bool] = {}
         """For each sequence number that has a separate row in the store: whether that row has the command's
         current answer."""
@@ -119,14 +119,14 @@ class DeduplicationTable:
     @property
     def held(self) -> int:
         """The number of stored answers."""
-        return len(self._single) + self._in_runs
+        return len(self._single_answers) + self._run_answer_count
 
     def _answers_of_runs(self) -> dict[int, tuple[bytes, Target | None]]:
         """Returns the answers that are kept compactly, as ranges of commands that succeeded without a result.
         The dict maps each sequence number to the encoded answer and the partition that the command
         addressed."""
         return {
-            sequence: (run.at(sequence), run.target)
+            sequence: (run.answer_at(sequence), run.target)
             for run in self._runs
             for sequence in range(run.first, run.last + 1)
         }
@@ -135,20 +135,20 @@ class DeduplicationTable:
         """Converts the compactly stored ranges of OK answers into one entry for each command, so that a
         single answer can be changed."""
         if self._runs:
-            self._single.update(self._answers_of_runs())
+            self._single_answers.update(self._answers_of_runs())
             self._runs.clear()
-            self._in_runs = 0
+            self._run_answer_count = 0
 
     def find(self, sequence: int) -> tuple[bytes, Target | None] | None:
         """Returns the stored answer of the command with this sequence number, and the partition that the
         command addressed. Returns None if no answer is stored."""
         for run in self._runs:
             if run.first <= sequence <= run.last:
-                return run.at(sequence), run.target
-        stored = self._single.get(sequence)
+                return run.answer_at(sequence), run.target
+        stored = self._single_answers.get(sequence)
         if stored is None or stored[0]:
             return stored
-        row = self._rows.get(self._own_prefix() + U64.pack(sequence))
+        row = self._rows.get(self._separate_row_prefix() + U64.pack(sequence))
         if row is None:
             raise InvariantViolation(f"the answer {sequence} of session {self.session} has no row")
         return row[_ANSWER.size :], stored[1]
@@ -160,21 +160,21 @@ class DeduplicationTable:
         ``sequence`` must be the session's next sequence number, or that of a command whose reply was
         deferred.
         """
-        self._single[sequence] = (answer, target)
+        self._single_answers[sequence] = (answer, target)
         if sequence <= self.floor:  # A deferred reply: the client has acknowledged later commands meanwhile.
-            self._below[sequence] = None
+            self._below_floor[sequence] = None
 
     def store_run(self, first: int, count: int, revision: int, target: Target) -> None:
         """Stores in compact form that the session's next ``count`` commands, from the sequence number
         ``first`` on, succeeded without a result. They addressed the partition ``target``, and have
         consecutive revisions from ``revision`` on."""
         self._runs.append(_Run(first, first + count - 1, revision, target))
-        self._in_runs += count
+        self._run_answer_count += count
 
     def replace(self, sequence: int, answer: bytes, target: Target | None = None) -> None:
         """Replaces a stored answer."""
         self._expand_runs()
-        self._single[sequence] = (answer, target)
+        self._single_answers[sequence] = (answer, target)
         if sequence in self._saved:
             self._saved[sequence] = False
 
@@ -187,13 +187,13 @@ class DeduplicationTable:
         """
         if self._runs:
             self._acknowledge_runs(floor, exceptions)
-        stored = self._single
+        stored = self._single_answers
         if len(exceptions) > 8:
             exceptions = frozenset(exceptions)  # A set makes the membership tests below faster.
-        if self._below:
-            for sequence in list(self._below):
+        if self._below_floor:
+            for sequence in list(self._below_floor):
                 if sequence <= floor and sequence not in exceptions:
-                    del self._below[sequence]
+                    del self._below_floor[sequence]
                     del stored[sequence]
         if floor > self.last:
             floor = self.last
@@ -203,7 +203,7 @@ class DeduplicationTable:
                     if not exceptions or sequence not in exceptions:
                         stored.pop(sequence, None)
                     elif sequence in stored:
-                        self._below[sequence] = None
+                        self._below_floor[sequence] = None
             self.floor = floor
 
     def _acknowledge_runs(self, floor: int, exceptions: Collection[int]) -> None:
@@ -219,65 +219,65 @@ class DeduplicationTable:
         runs = self._runs
         while runs and runs[0].last <= floor:
             run = runs.pop(0)
-            self._in_runs -= run.last - run.first + 1
+            self._run_answer_count -= run.last - run.first + 1
         if runs and runs[0].first <= floor:
             run = runs[0]
             dropped = floor + 1 - run.first
             run.first += dropped
             run.revision += dropped
-            self._in_runs -= dropped
+            self._run_answer_count -= dropped
 
     def drop(self, count: int) -> int:
         """Drops up to ``count`` answers and deferred commands of an ended session, and returns how many."""
         self._expand_runs()
         dropped = 0
-        for held in (self._single, self.pending):
-            for sequence in nsmallest(count - dropped, held):
-                del held[sequence]
-                self._below.pop(sequence, None)
+        for table in (self._single_answers, self.pending):
+            for sequence in nsmallest(count - dropped, table):
+                del table[sequence]
+                self._below_floor.pop(sequence, None)
                 dropped += 1
         return dropped
 
     def flush(self, sink: Sink) -> None:
         """Writes the rows that changed."""
         self.dirty = False
-        common = [_HEAD.pack(self.last, self.floor)]
-        own: dict[int, tuple[bytes, Target | None]] = {}
-        stored = {**self._single, **self._answers_of_runs()} if self._runs else self._single
+        main_row_parts = [_HEAD.pack(self.last, self.floor)]
+        long_answers: dict[int, tuple[bytes, Target | None]] = {}
+        stored = {**self._single_answers, **self._answers_of_runs()} if self._runs else self._single_answers
         for sequence, (answer, target) in sorted(stored.items()):
             if 0 < len(answer) <= _SHORT_BYTES_MAX:
-                row = _row(_ANSWERED, target, answer)
-                common += (_SHORT.pack(sequence, len(row)), row)
+                row = _encode_row(_ANSWERED, target, answer)
+                main_row_parts += (_SHORT.pack(sequence, len(row)), row)
             else:
-                own[sequence] = answer, target
+                long_answers[sequence] = answer, target
         key = host_prefix(self.slot, HostTable.DEDUPLICATION) + U64.pack(self.session)
         if self.removed:
             sink.delete(key)
         else:
-            sink.put(key, b"".join(common))
-        if own or self.pending or self._saved:
-            self._flush_own(sink, own)
+            sink.put(key, b"".join(main_row_parts))
+        if long_answers or self.pending or self._saved:
+            self._flush_separate_rows(sink, long_answers)
 
-    def _flush_own(self, sink: Sink, own: dict[int, tuple[bytes, Target | None]]) -> None:
+    def _flush_separate_rows(self, sink: Sink, long_answers: dict[int, tuple[bytes, Target | None]]) -> None:
         """Writes a separate row for each command that waits for a deferred reply, and for each answer that is
-        too long for the table's main row. Deletes such rows that are no longer needed. ``own`` has the long
-        answers with their commands' partitions, by sequence number."""
+        too long for the table's main row. Deletes such rows that are no longer needed. ``long_answers`` has
+        the long answers with their commands' partitions, by sequence number."""
         saved = self._saved
-        prefix = self._own_prefix()
-        for sequence in [at for at in saved if at not in own and at not in self.pending]:
+        prefix = self._separate_row_prefix()
+        for sequence in [at for at in saved if at not in long_answers and at not in self.pending]:
             del saved[sequence]
             sink.delete(prefix + U64.pack(sequence))
-        for sequence, (answer, target) in own.items():
+        for sequence, (answer, target) in long_answers.items():
             if not saved.get(sequence):
                 saved[sequence] = True
-                sink.put(prefix + U64.pack(sequence), _row(_ANSWERED, target, answer))
-                self._single[sequence] = _WRITTEN, target
+                sink.put(prefix + U64.pack(sequence), _encode_row(_ANSWERED, target, answer))
+                self._single_answers[sequence] = _WRITTEN, target
         for sequence, target in self.pending.items():
             if sequence not in saved:
                 saved[sequence] = False  # The command's answer will replace this row later.
-                sink.put(prefix + U64.pack(sequence), _row(_PENDING, target, b""))
+                sink.put(prefix + U64.pack(sequence), _encode_row(_PENDING, target, b""))
 
-    def _own_prefix(self) -> bytes:
+    def _separate_row_prefix(self) -> bytes:
         return host_prefix(self.slot, HostTable.ANSWER) + U64.pack(self.session)
 
     def load(self, sequence: int, row: bytes) -> bool:
@@ -297,24 +297,24 @@ class DeduplicationTable:
         row = self._rows.get(host_prefix(self.slot, HostTable.DEDUPLICATION) + U64.pack(self.session))
         if row is not None:
             self.last, self.floor = _HEAD.unpack_from(row)
-            at = _HEAD.size
-            while at < len(row):
-                sequence, size = _SHORT.unpack_from(row, at)
-                at += _SHORT.size + size
-                self.load(sequence, row[at - size : at])
-        prefix = self._own_prefix()
-        for key, value in self._rows.scan(prefix, after(prefix)):
-            self.load_own(U64.unpack_from(key, len(prefix))[0], value)
+            offset = _HEAD.size
+            while offset < len(row):
+                sequence, size = _SHORT.unpack_from(row, offset)
+                offset += _SHORT.size + size
+                self.load(sequence, row[offset - size : offset])
+        prefix = self._separate_row_prefix()
+        for key, value in self._rows.scan(prefix, prefix_end(prefix)):
+            self.load_separate_row(U64.unpack_from(key, len(prefix))[0], value)
 
-    def load_own(self, sequence: int, row: bytes) -> None:
+    def load_separate_row(self, sequence: int, row: bytes) -> None:
         """Loads a command that is stored in a separate row, because its answer is too long for the table's
         main row or its reply is still deferred."""
         self._saved[sequence] = self.load(sequence, row)
         if self._saved[sequence]:
-            self._single[sequence] = _WRITTEN, self._single[sequence][1]
+            self._single_answers[sequence] = _WRITTEN, self._single_answers[sequence][1]
 
 
-def _row(state: int, target: Target | None, answer: bytes) -> bytes:
+def _encode_row(state: int, target: Target | None, answer: bytes) -> bytes:
     if target is None:
         return _ANSWER.pack(state, 0, 0, 0) + answer
     _, primitive, partition = target

@@ -23,7 +23,7 @@ from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import WAITER
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.instances import Instances
-from quorate.primitives.host.rows.layout import HostTable, after
+from quorate.primitives.host.rows.layout import HostTable, prefix_end
 from quorate.primitives.host.rows.tables import BufferedTable, Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.wire.records import ANSWER_HEADER, U64, Unsent, encode_answer
@@ -31,7 +31,7 @@ from quorate.primitives.wire.records import ANSWER_HEADER, U64, Unsent, encode_a
 _KEY: Final = struct.Struct(">QQ")
 """The key of a mark: the session's number in the slot, and the call's sequence number."""
 _MARKED: Final = b"\x01"
-_BYTES_A_ROW: Final = 4096
+_BYTES_PER_ROW: Final = 4096
 """When a grant is taken back, this many of its bytes count as one row against the cleanup step's budget."""
 
 
@@ -62,13 +62,13 @@ class UnsentMarks:
     def has_any(self, dedup: DeduplicationTable) -> bool:
         """Whether any call in this deduplication table is marked as having an unsent reply."""
         start = U64.pack(dedup.session)
-        return next(self._table(dedup.slot).scan(start, after(start)), None) is not None
+        return next(self._table(dedup.slot).scan(start, prefix_end(start)), None) is not None
 
     def list_marked(self, dedup: DeduplicationTable) -> list[int]:
         """Returns the sequence numbers of the calls in this deduplication table that are marked as having an
         unsent reply."""
         start = U64.pack(dedup.session)
-        return [_KEY.unpack(key)[1] for key, _ in self._table(dedup.slot).scan(start, after(start))]
+        return [_KEY.unpack(key)[1] for key, _ in self._table(dedup.slot).scan(start, prefix_end(start))]
 
     def apply(self, record: Unsent) -> bytes:
         """Applies a record in which the leader lists calls whose replies it has not sent, for example because
@@ -77,7 +77,7 @@ class UnsentMarks:
         revision = self._execution.context.revision
         if self._slots.epochs.get(record.slot) != record.epoch:
             return encode_answer(Code.WRONG_SLOT, revision)
-        session = self._sessions.in_slot(record.slot, record.number)
+        session = self._sessions.find_in_slot(record.slot, record.number)
         if session is None or record.slot not in session.dedups:
             return encode_answer(Code.SESSION_LOST, revision)
         dedup = session.dedups[record.slot]
@@ -98,22 +98,22 @@ class UnsentMarks:
             self._tables.begin()
             self._table(dedup.slot).delete(_KEY.pack(dedup.session, sequence))
 
-    def take_back(self, dedup: DeduplicationTable, left: int) -> int:
+    def take_back(self, dedup: DeduplicationTable, rows_left: int) -> int:
         """Gives back what an ended session obtained by replies that were never sent to its client, such as a
         queue's elements. ``dedup`` is the session's deduplication table in one slot; the oldest call comes
         first.
 
-        ``left`` limits the work, measured in written rows. Returns what remains of that limit; if that is 0
-        or less, call this method again in a later cleanup step.
+        ``rows_left`` limits the work, measured in written rows. Returns what remains of that limit; if that
+        is 0 or less, call this method again in a later cleanup step.
         """
         start = U64.pack(dedup.session)
-        for key, _ in self._table(dedup.slot).scan(start, after(start)):
+        for key, _ in self._table(dedup.slot).scan(start, prefix_end(start)):
             sequence: int = _KEY.unpack(key)[1]
-            left -= 1 + self._withdraw(dedup, sequence)
+            rows_left -= 1 + self._withdraw(dedup, sequence)
             self.remove(dedup, sequence)
-            if left <= 0:
+            if rows_left <= 0:
                 break
-        return left
+        return rows_left
 
     def _withdraw(self, dedup: DeduplicationTable, sequence: int) -> int:
         """Gives back to its primitive whatever the call with this sequence number obtained, such as a queue's
@@ -127,4 +127,4 @@ class UnsentMarks:
             return 0
         waiter = WAITER.pack(dedup.session, dedup.slot, sequence)
         self._execution.run(instance, 0, 0, instance.machine.withdraw, waiter, answer[ANSWER_HEADER.size :])
-        return self._tables.written() + len(answer) // _BYTES_A_ROW
+        return self._tables.rows_written() + len(answer) // _BYTES_PER_ROW

@@ -22,12 +22,12 @@ from quorate.primitives.host.effects.records import (
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.instances import Instance, Instances
 from quorate.primitives.host.rows.layout import HostTimer, target_of
-from quorate.primitives.host.rows.tables import HOST_WRITES_A_ROW, Tables
+from quorate.primitives.host.rows.tables import HOST_WRITES_PER_ROW, Tables
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.user_machines.comparing import NEW_DIGEST
+from quorate.primitives.host.user_machines.comparing import NEW_DIGEST_ROW
 from quorate.primitives.host.user_machines.failing import Failing
 from quorate.primitives.replicated.machine import Result
-from quorate.primitives.wire.limits import ROWS_A_COMMAND_MAX
+from quorate.primitives.wire.limits import ROWS_PER_COMMAND_MAX
 from quorate.primitives.wire.records import U32, U64, Internal, encode_answer
 
 
@@ -36,10 +36,10 @@ def stamp_of(instance: Instance) -> bytes:
     return instance.table(OWN_TABLE).get(STAMP_KEY) or FIRST_STAMP
 
 
-class Effects:
+class EffectsApplier:
     """Applies effects to the state machines of a group, unless they are stale."""
 
-    __slots__ = ("_context", "_due", "_execution", "_failing", "_instances", "_owned", "_tables")
+    __slots__ = ("_context", "_due", "_execution", "_failing", "_instances", "_owned_epochs", "_tables")
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Effects:
         self._context: Final = execution.context
         self._tables: Final = tables
         self._instances: Final = instances
-        self._owned: Final = slots.epochs
+        self._owned_epochs: Final = slots.epochs
         self._due: Final = due
         self._failing: Final = failing
 
@@ -65,67 +65,75 @@ class Effects:
         """Applies a command of a user's state machine, and returns its code and encoded answer. After
         OUT_OF_ORDER, the command must not consume its sequence number."""
         if args or not body:
-            return self._refuse()
-        expected, stamp, caller, code, parts = HEAD.unpack_from(body)
+            return self._refuse_as_stale()
+        expected_stamp, stamp, caller, code, parts = HEAD.unpack_from(body)
         data = self._join_parts(instance, parts) if parts else body[HEAD.size :]
-        if caller != session or stamp != next_stamp(expected, data) or self.is_stale(instance, expected):
-            return self._refuse()
+        if (
+            caller != session
+            or stamp != next_stamp(expected_stamp, data)
+            or self.is_stale(instance, expected_stamp)
+        ):
+            return self._refuse_as_stale()
         payload = decode_payload(data)
         self._context.begin(instance, session, sequence)
         for number in payload.alive:
-            if not self._context.alive(number):
-                return self._refuse()
-        return self._execution.execute(instance, session, sequence, self._change, payload, stamp, code, parts)
+            if not self._context.is_alive(number):
+                return self._refuse_as_stale()
+        return self._execution.execute(
+            instance, session, sequence, self._write_effects, payload, stamp, code, parts
+        )
 
-    def is_stale(self, instance: Instance, expected: bytes) -> bool:
+    def is_stale(self, instance: Instance, expected_stamp: bytes) -> bool:
         """Whether the state machine's state has changed since the effects were computed."""
-        return expected != stamp_of(instance)
+        return expected_stamp != stamp_of(instance)
 
     def apply_internal(self, record: Internal) -> bytes:
         """Applies an internal record for a user's state machine, and returns its answer."""
         instance = None
         if record.op in (MachineOp.EFFECTS, MachineOp.PART):
             key = target_of(record.args[0])
-            instance = self._instances.find(key) if key[0] in self._owned else None
+            instance = self._instances.find(key) if key[0] in self._owned_epochs else None
         if instance is None:
-            return self._refuse()[1]
+            return self._refuse_as_stale()[1]
         if record.op == MachineOp.EFFECTS:
             return self.apply(instance, 0, 0, [], record.body)[1]
         self._context.begin(instance, 0, 0)
         instance.table(OWN_TABLE).put(PART_KEYS + U32.pack(record.args[1]), record.body)
-        self._context.remind(HostTimer.DUE, instance, REMIND_MS)
+        self._context.arm_host_timer(HostTimer.DUE, instance, REMIND_MS)
         return encode_answer(Code.OK, self._context.revision)
 
-    def _refuse(self) -> tuple[int, bytes]:
+    def _refuse_as_stale(self) -> tuple[int, bytes]:
         return Code.OUT_OF_ORDER, encode_answer(Code.OUT_OF_ORDER, self._context.revision)
 
     def _join_parts(self, instance: Instance, parts: int) -> bytes:
         table = instance.table(OWN_TABLE)
         return b"".join([table.get(PART_KEYS + U32.pack(index)) or b"" for index in range(parts)])
 
-    def _change(self, context: HostContext, payload: Payload, stamp: bytes, code: int, parts: int) -> Result:
+    def _write_effects(
+        self, context: HostContext, payload: Payload, stamp: bytes, code: int, parts: int
+    ) -> Result:
         instance = context.instance
         assert instance is not None
         # The leader has already enforced the call's limits, so allow all of its writes.
         self._tables.allow(len(payload.rows) + len(payload.actions) + parts + 1)
-        self._tables.allow_host(len(payload.actions) + HOST_WRITES_A_ROW * ROWS_A_COMMAND_MAX)
-        own = instance.table(OWN_TABLE)
+        self._tables.allow_host(len(payload.actions) + HOST_WRITES_PER_ROW * ROWS_PER_COMMAND_MAX)
+        own_table = instance.table(OWN_TABLE)
         for index in range(parts):
-            own.delete(PART_KEYS + U32.pack(index))
+            own_table.delete(PART_KEYS + U32.pack(index))
         for key, row in payload.rows.items():
             if row is None:
                 instance.table(key[0]).delete(key[1:])
             else:
                 instance.table(key[0]).put(key[1:], row)
         for action, first, second in payload.actions:
-            self._act(instance, action, first, second)
+            self._apply_action(instance, action, first, second)
         if payload.rows or payload.actions:
-            if own.get(STAMP_KEY) is None and instance.digest is None:
-                instance.set_digest(NEW_DIGEST)  # A starting node finds the state machines by these rows.
-            own.put(STAMP_KEY, stamp)
+            if own_table.get(STAMP_KEY) is None and instance.digest is None:
+                instance.set_digest(NEW_DIGEST_ROW)  # A starting node finds the state machines by these rows.
+            own_table.put(STAMP_KEY, stamp)
         return code, payload.result
 
-    def _act(self, instance: Instance, action: int, first: bytes, second: bytes) -> None:
+    def _apply_action(self, instance: Instance, action: int, first: bytes, second: bytes) -> None:
         context = self._context
         if action == Action.EMIT:
             context.emit(first[0], first[1:], second)

@@ -12,20 +12,20 @@ from quorate.primitives.host.effects.drafts import Draft
 from quorate.primitives.host.effects.due import TIMER_KEYS
 from quorate.primitives.host.effects.records import Action
 from quorate.primitives.host.execution import FAILED_TEXT, ROWS_TEXT
-from quorate.primitives.host.user_machines.comparing import Comparing
+from quorate.primitives.host.user_machines.comparing import DivergenceDetector
 from quorate.primitives.host.user_machines.guarding import CallFailed, Guard
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.records import U64
 
 
-class Calling:
+class CallInvoker:
     """Runs the commands and due calls of a group's state machines. A call that fails leaves no change in its
     draft. The argument ``identity`` lets the watchdog recognize a resent call."""
 
     __slots__ = ("_comparing", "_group", "_guard")
 
-    def __init__(self, group: int, comparing: Comparing, guard: Guard) -> None:
+    def __init__(self, group: int, comparing: DivergenceDetector, guard: Guard) -> None:
         self._group: Final = group
         self._comparing: Final = comparing
         self._guard: Final = guard
@@ -34,11 +34,13 @@ class Calling:
         """Runs a client's command, and returns its answer."""
         instance = draft.instance
         if self._comparing.is_stopped(instance):
-            return Code.MACHINE_FAILED, self._comparing.objection(instance)
+            return Code.MACHINE_FAILED, self._comparing.explain_stop(instance)
         try:
-            code, text = self._watch(draft, identity, partial(instance.machine.apply, draft, op, args, body))
-        except CallFailed as failed:
-            code, text = Code.MACHINE_FAILED, str(failed).encode(errors="replace")
+            code, text = self._call_guarded(
+                draft, identity, partial(instance.machine.apply, draft, op, args, body)
+            )
+        except CallFailed as call_error:
+            code, text = Code.MACHINE_FAILED, str(call_error).encode(errors="replace")
         except Exception as error:  # Raised outside a method's body, for example in the class's __init__.
             code, text = Code.MACHINE_FAILED, FAILED_TEXT
             draft.log_failure(f"{type(error).__name__} in {instance.machine.place(draft, error)}")
@@ -56,11 +58,11 @@ class Calling:
         instance, is_timer = draft.instance, key.startswith(TIMER_KEYS)
         machine, name = instance.machine, key[len(TIMER_KEYS) :]
         if is_timer:
-            function: Any = partial(machine.timer, draft, row)
+            function: Any = partial(machine.on_timer, draft, row)
         else:
             function = partial(machine.session_ended, draft, U64.unpack(name)[0])
         try:
-            self._watch(draft, (instance.target, key), function)
+            self._call_guarded(draft, (instance.target, key), function)
             reason = "a timer touched too many rows, and changed nothing" if draft.has_exceeded() else ""
         except Exception as error:
             reason = draft.failure or str(error) or type(error).__name__
@@ -75,7 +77,7 @@ class Calling:
         draft.add_action(Action.REMOVE_DUE, key)
         return OK
 
-    def _watch(self, draft: Draft, identity: object, function: Callable[[], Any]) -> Any:
+    def _call_guarded(self, draft: Draft, identity: object, function: Callable[[], Any]) -> Any:
         """Calls ``function``. Raises :class:`CallFailed` in place of an error that would stop the node.
 
         In a node that is embedded in a program, SystemExit or KeyboardInterrupt may come from that program's
@@ -88,10 +90,10 @@ class Calling:
         watchdog = WATCHDOG.get()
         if watchdog is None or watchdog.shares_signals:
             draft.start_over()
-            again: BaseException | None = None
+            second_error: BaseException | None = None
             with suppress(Exception):  # An ordinary exception also means that the first error did not recur.
-                again = self._attempt(draft, identity, function)[1]
-            if type(again) is not type(error):
+                second_error = self._attempt(draft, identity, function)[1]
+            if type(second_error) is not type(error):
                 raise error
         draft.log_failure(f"{type(error).__name__} in {draft.instance.machine.place(draft, error)}")
         raise CallFailed(f"{type(error).__name__} in {draft.config.decode(errors='replace')}")
@@ -105,10 +107,10 @@ class Calling:
         try:
             if watchdog is None:
                 return function(), None
-            kind = instance.config.decode(errors="replace")
-            call = Call(draft.name, kind, self._group, draft.revision, draft.log_time_ms)
+            class_name = instance.config.decode(errors="replace")
+            call = Call(draft.name, class_name, self._group, draft.revision, draft.log_time_ms)
             call.identity, call.is_due = identity, not draft.session
-            if not watchdog.forbids(call, instance.key[1].revision):
+            if not watchdog.is_forbidden(call, instance.key[1].revision):
                 return watchdog.run(call, function), None
             reason = f"the leader was started with --stop-machine for {draft.name}: restart it without that"
         except Interrupted as interruption:

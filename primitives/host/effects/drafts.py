@@ -26,7 +26,7 @@ _FIRST_TIMER: Final = 3 << 62
 """The highest bit marks the timers of users' state machines; see ``timers.py``."""
 _HANDLE_BYTES_MAX: Final = 64
 _CACHE_BYTES: Final = 1 << 20
-_SPARE_CALLS: Final = 64
+_APPLIED_CALLS_KEPT: Final = 64
 """Rebuilding a draft's write buffers takes time, so it happens only once they hold the rows of more than this
 many applied calls."""
 
@@ -58,12 +58,12 @@ class Draft(Context):
         "_actions",
         "_alive",
         "_applied",
-        "_by_number",
-        "_changing",
+        "_applied_in_buffers",
+        "_due_change_counts",
         "_rows_max",
         "_sessions",
-        "_spare",
         "_tables",
+        "_tables_by_number",
         "_unapplied",
         "applied_stamp",
         "failure",
@@ -77,15 +77,15 @@ class Draft(Context):
         self._sessions: Final = sessions
         self._rows_max: Final = rows_max
         self._tables = self._new_tables()
-        self._by_number: dict[int, BufferedTable] = {}
+        self._tables_by_number: dict[int, BufferedTable] = {}
         self.stamp = self.applied_stamp = stamp_of(instance)
         """``stamp`` is the state's hash after all effects, applied or not. ``applied_stamp`` is the hash that
         the effects applied so far should have produced."""
         self._unapplied: Final[deque[tuple[Payload, bytes]]] = deque()
         """The effects of each call that is not applied yet, with the stamp after that call."""
-        self._spare = 0
+        self._applied_in_buffers = 0
         """The number of already applied calls whose rows are still in the write buffers."""
-        self._changing: Final[dict[bytes, int]] = {}
+        self._due_change_counts: Final[dict[bytes, int]] = {}
         """For each due call (a pending timer or hook), by key: the number of unapplied effects that change or
         remove it."""
         self._actions: list[tuple[int, bytes, bytes]] = []
@@ -113,7 +113,7 @@ class Draft(Context):
         """Prepares the draft for a call. ``instance`` is passed again because the group's cache may have
         replaced the object since the last call."""
         self._applied.instance = instance
-        if self._spare > max(_SPARE_CALLS, len(self._unapplied)):
+        if self._applied_in_buffers > max(_APPLIED_CALLS_KEPT, len(self._unapplied)):
             self._rebuild()
         self.session, self.failure = session, ""
         self._actions, self._alive = [], {}
@@ -122,7 +122,7 @@ class Draft(Context):
     def _rebuild(self) -> None:
         """Replaces the tables with ones that have only the unapplied effects in their buffers."""
         self._tables.close()
-        self._tables, self._by_number, self._spare = self._new_tables(), {}, 0
+        self._tables, self._tables_by_number, self._applied_in_buffers = self._new_tables(), {}, 0
         for payload, _ in self._unapplied:
             self._tables.allow(len(payload.rows))
             for key, row in payload.rows.items():
@@ -152,7 +152,7 @@ class Draft(Context):
         """Adds an effect to the call; see :class:`Action`."""
         self._actions.append((action, first, second))
 
-    def payload(self, result: bytes) -> Payload:
+    def build_payload(self, result: bytes) -> Payload:
         """Returns the effects of the call."""
         rows: dict[bytes, bytes | None] = {}
         for table, key, _ in self._tables.undo:
@@ -161,7 +161,7 @@ class Draft(Context):
                 rows[table.prefix + key] = table.overlay[key]
         return Payload(result, rows, self._actions, list(self._alive))
 
-    def keep(self, payload: Payload, stamp: bytes) -> None:
+    def add_unapplied(self, payload: Payload, stamp: bytes) -> None:
         """Records a call's effects as unapplied, so that later calls see them."""
         if payload.rows or payload.actions:
             self.stamp = stamp
@@ -173,7 +173,7 @@ class Draft(Context):
         for _ in range(calls):
             payload, self.applied_stamp = self._unapplied.popleft()
             self._count_changes(payload, -1)
-        self._spare += calls
+        self._applied_in_buffers += calls
 
     def _count_changes(self, payload: Payload, change: int) -> None:
         for action, first, _ in payload.actions:
@@ -185,13 +185,13 @@ class Draft(Context):
                 key = first
             else:
                 continue
-            count = self._changing.pop(key, 0) + change
+            count = self._due_change_counts.pop(key, 0) + change
             if count:
-                self._changing[key] = count
+                self._due_change_counts[key] = count
 
     def due_row(self, key: bytes) -> bytes | None:
         """Returns the row of a due call. None if it is gone, or if unapplied effects may remove it."""
-        return None if key in self._changing else self.instance.table(OWN_TABLE).get(key)
+        return None if key in self._due_change_counts else self.instance.table(OWN_TABLE).get(key)
 
     def close(self) -> None:
         """Releases the draft's memory without waiting for the garbage collector."""
@@ -212,21 +212,21 @@ class Draft(Context):
         return self.instance.config
 
     def table(self, number: int) -> Table:
-        table = self._by_number.get(number)
+        table = self._tables_by_number.get(number)
         if table is None:
-            table = self._by_number[number] = self._tables.table(bytes((number,)))
+            table = self._tables_by_number[number] = self._tables.table(bytes((number,)))
         return table
 
     def view(self, number: int) -> TableView:
         return self.table(number)
 
-    def allow(self, rows: int, scanned: int | None = None) -> None:
+    def allow_more_rows(self, rows: int, scanned: int | None = None) -> None:
         self._tables.allow(rows, scanned)
 
     def log_failure(self, text: str) -> None:
         self.failure = text
 
-    def alive(self, session: int) -> bool:
+    def is_alive(self, session: int) -> bool:
         is_alive = self._sessions.is_alive_in(self.instance.key[0], session)
         if is_alive:
             self._alive[int(session)] = None  # Replicas cannot decode an equal float.
@@ -237,10 +237,10 @@ class Draft(Context):
         that the state machine stores."""
         self._tables.take(True)
         self._tables.allow(1, 0)
-        own = self.table(OWN_TABLE)
-        row = own.get(TIMERS_KEY)
+        own_table = self.table(OWN_TABLE)
+        row = own_table.get(TIMERS_KEY)
         count = 1 if row is None else U64.unpack(row)[0] + 1
-        own.put(TIMERS_KEY, U64.pack(count))
+        own_table.put(TIMERS_KEY, U64.pack(count))
         handle = _HANDLE.pack(deadline_ms, _FIRST_TIMER + count) + self.instance.target
         self.add_action(Action.ARM, handle, payload)
         return handle
@@ -269,10 +269,10 @@ class Draft(Context):
 
     # --- Only built-in types use the rest of a context ----------------------------------------------
 
-    def ended(self) -> list[int]:
+    def list_ended_sessions(self) -> list[int]:
         _refuse_built_in()
 
-    def event(self, event_id: bytes) -> bytes | None:
+    def get_event_value(self, event_id: bytes) -> bytes | None:
         _refuse_built_in()
 
     def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
@@ -287,13 +287,13 @@ class Draft(Context):
     def hold_again(self, session: int) -> None:
         _refuse_built_in()
 
-    def use(self) -> bool:
+    def begin_holder_change(self) -> bool:
         _refuse_built_in()
 
     def release(self, event_id: bytes) -> None:
         _refuse_built_in()
 
-    def forget(self, revision: int, *, keeps_last: bool = False) -> None:
+    def trim_history(self, revision: int, *, keeps_last: bool = False) -> None:
         _refuse_built_in()
 
 

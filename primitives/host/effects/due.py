@@ -14,7 +14,7 @@ from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.effects.records import DUE_KEYS, KEYS_END, OWN_TABLE, PART_KEYS
 from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.rows.layout import OF_TARGET, HostTimer, target_of
+from quorate.primitives.host.rows.layout import TARGET_TIMER, HostTimer, target_of
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.user_machines.comparing import is_inert
 from quorate.primitives.wire.records import U32
@@ -46,11 +46,11 @@ class DueCalls:
         if not is_inert(instance):
             self._context.begin(instance, 0, 0)
             instance.table(OWN_TABLE).put(key, row)
-            self._note(instance)
+            self._mark_due(instance)
 
-    def _note(self, instance: Instance) -> None:
+    def _mark_due(self, instance: Instance) -> None:
         self.machines[instance.key] = None
-        self._context.remind(HostTimer.DUE, instance, REMIND_MS)
+        self._context.arm_host_timer(HostTimer.DUE, instance, REMIND_MS)
 
     def unhold(self, instance: Instance, session: bytes) -> None:
         """Removes one hold of an ended session. Once none is left, its due ``session_ended`` call is
@@ -59,9 +59,9 @@ class DueCalls:
         row = table.get(key)
         if row is None:
             return
-        left = U32.unpack(row)[0] - 1
-        if left:
-            table.put(key, U32.pack(left))
+        holds_left = U32.unpack(row)[0] - 1
+        if holds_left:
+            table.put(key, U32.pack(holds_left))
         else:
             table.delete(key)
 
@@ -76,7 +76,7 @@ class DueCalls:
         """Handles the reminder timer: notes the state machine again if it still has due calls. Also removes
         the orphaned parts of a large payload, whose leader failed before logging the rest. That is safe
         because a leader logs nothing between the parts, so no timer fires in between."""
-        key = target_of(OF_TARGET.unpack(payload)[2])
+        key = target_of(TARGET_TIMER.unpack(payload)[2])
         self.machines.pop(key, None)
         instance = self._instances.find(key)
         if instance is None:
@@ -86,4 +86,4 @@ class DueCalls:
             self._tables.allow(1)
             table.delete(part)
         if not is_inert(instance) and self.first_keys(instance, 1):
-            self._note(instance)
+            self._mark_due(instance)

@@ -4,9 +4,9 @@ The leader of the source makes a :class:`SlotExport` with ``Moves.export``, and 
 
 1. logs each body of :meth:`SlotExport.stage` in the target as ``MoveStep.STAGE``, numbered from 0,
    while the group serves the slots. Each flush of the applier tells the export what changed;
-2. logs FREEZE in its own group once :attr:`SlotExport.left` is small, applies it and flushes;
+2. logs FREEZE in its own group once :attr:`SlotExport.rows_left` is small, applies it and flushes;
 3. logs the remaining bodies until :attr:`SlotExport.is_complete`, and then the body of
-   :meth:`SlotExport.activation` as ``MoveStep.ACTIVATE``.
+   :meth:`SlotExport.encode_activation` as ``MoveStep.ACTIVATE``.
 
 An export belongs to one leader and one attempt. It is lost with the leadership, and the next leader begins
 again with a higher attempt.
@@ -23,8 +23,8 @@ from quorate.primitives.host.clients.sessions import (
     ALIVE,
     CLOSING,
     ENDED,
-    NUMBERED,
     SESSION_HEAD,
+    SLOT_NUMBERING,
     Session,
     SessionTable,
 )
@@ -38,9 +38,9 @@ from quorate.primitives.host.moving.staging import (
     encode_head,
     next_digest,
 )
-from quorate.primitives.host.rows.budget import ROWS_A_ROUND, WorkBudget
+from quorate.primitives.host.rows.budget import ROWS_PER_ROUND, WorkBudget
 from quorate.primitives.host.rows.layout import HostTable, host_prefix, timer_slot
-from quorate.primitives.host.rows.ranges import RangeReader, under
+from quorate.primitives.host.rows.ranges import RangeReader, prefix_ranges
 from quorate.primitives.host.rows.tables import Rows, Sink
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.wire.ids import GROUP_SLOT
@@ -68,12 +68,12 @@ class SlotExport:
         "_dirty",
         "_drops",
         "_is_frozen",
-        "_original",
+        "_never_moved",
         "_rows",
+        "_session_table",
         "_sessions",
         "_slots",
         "_staged",
-        "_table",
         "_timers",
         "_to_copy",
         "attempt",
@@ -105,18 +105,18 @@ class SlotExport:
         self._rows: Final = rows
         self._slots: Final = owned
         self._context: Final = context
-        self._table: Final = sessions
+        self._session_table: Final = sessions
         self._digest = NO_DIGEST
-        self._original: Final = {slot: None for slot in slots if slot not in owned.moved}
+        self._never_moved: Final = {slot: None for slot in slots if slot not in owned.moved}
         """The exported slots that have never moved before. Their timers are stored in the group's timer
         table, not under the slot."""
         self._timers: dict[bytes, int] = {}
         """The slot of each timer to export from the group's timer table, by handle. It has only the timers
         seen so far."""
         prefixes = [U16.pack(slot) for slot in slots]
-        if self._original:
+        if self._never_moved:
             prefixes.append(_TIMERS)
-        self._to_copy: Final = RangeReader(under(prefixes))
+        self._to_copy: Final = RangeReader(prefix_ranges(prefixes))
         self._drops: list[tuple[bytes, bytes]] = []
         self._dirty: dict[bytes, None] = {}
         """The keys of changed rows that must still be sent, in the form that the keys have in the target
@@ -129,23 +129,23 @@ class SlotExport:
         """The numbers of live sessions that were sent."""
 
     @property
-    def left(self) -> int:
+    def rows_left(self) -> int:
         """About how many rows are still to be sent: at least 1 until the first pass over the slots is
         finished."""
         sessions = 0 if self._sessions is None else len(self._sessions)
-        return self._to_copy.left + len(self._drops) + len(self._dirty) + sessions
+        return self._to_copy.ranges_left + len(self._drops) + len(self._dirty) + sessions
 
     @property
     def is_scanned(self) -> bool:
         """Whether the initial scan of the moving slots' rows is finished. Rows that changed meanwhile may
         still have to be sent."""
-        return not self._to_copy.left
+        return not self._to_copy.ranges_left
 
     @property
     def is_complete(self) -> bool:
         """Whether the copy is finished: the moving slots accept no more commands, and :meth:`stage` has
         returned all their rows."""
-        return self._sessions is not None and not self.left
+        return self._sessions is not None and not self.rows_left
 
     def stage(self, bytes_max: int, budget: WorkBudget | None = None) -> bytes | None:
         """Returns the body of the next chunk of rows for the slots' new group, which exceeds ``bytes_max`` by
@@ -156,7 +156,7 @@ class SlotExport:
         """
         parts = [] if self.chunks else [encode_head({slot: epoch + 1 for slot, epoch in self.slots.items()})]
         size = 0
-        for part in self._changes(budget or WorkBudget()):
+        for part in self._iter_changes(budget or WorkBudget()):
             parts.append(part)
             self.sent += 1
             size += len(part)
@@ -169,19 +169,19 @@ class SlotExport:
         self._digest = next_digest(self._digest, body)
         return body
 
-    def _changes(self, budget: WorkBudget) -> Iterator[bytes]:
+    def _iter_changes(self, budget: WorkBudget) -> Iterator[bytes]:
         """Yields the next encoded row changes to send to the moving slots' new group."""
-        yield from self._copy(budget)
-        if self._to_copy.left:
+        yield from self._scan_rows(budget)
+        if self._to_copy.ranges_left:
             return
         while self._drops:
             yield encode_change(DROP, *self._drops.pop(0))
         # Take many keys at once: each search for a dict's first key steps over all its deleted entries.
-        for key in list(islice(self._dirty, ROWS_A_ROUND)):
+        for key in list(islice(self._dirty, ROWS_PER_ROUND)):
             if budget.is_spent:
                 return
             del self._dirty[key]
-            change = self._current(key)
+            change = self._encode_current_row(key)
             budget.count_row(len(change))
             yield change
         # Sessions go last: until the freeze, any session may begin to use the slots. Their deduplication
@@ -191,9 +191,9 @@ class SlotExport:
         if self._sessions is None:
             self._sessions = self._find_sessions()
         while self._sessions:
-            yield self._session(self._sessions.pop())
+            yield self._encode_session(self._sessions.pop())
 
-    def _copy(self, budget: WorkBudget) -> Iterator[bytes]:
+    def _scan_rows(self, budget: WorkBudget) -> Iterator[bytes]:
         """Yields the next rows that are not copied yet. Skips rows that have changed since the export began,
         because they are sent later anyway. Otherwise the scan would never reach the end of a table that grows
         faster than it is sent."""
@@ -201,14 +201,14 @@ class SlotExport:
             target_key = key
             if key.startswith(_TIMERS):
                 handle, slot = key[len(_TIMERS) :], timer_slot(row)
-                if slot not in self._original:
+                if slot not in self._never_moved:
                     continue
                 self._timers[handle] = slot
                 target_key = _timer_key(slot, handle)
             if target_key not in self._dirty:
                 yield encode_change(PUT, target_key, row)
 
-    def _current(self, key: bytes) -> bytes:
+    def _encode_current_row(self, key: bytes) -> bytes:
         """Encodes the current state of the row ``key`` as a change to send to the slots' new group."""
         row = self._rows.get(key)
         # ``key`` is in the target group's form. In this group, the timers of a slot that never moved are in
@@ -223,7 +223,7 @@ class SlotExport:
         """Returns the sessions that have a deduplication table in one of the moving slots: first the live
         sessions, then the ended sessions that are still being cleaned up."""
         with_rows: list[Session] = []
-        for sessions in (self._table.alive, self._table.ending):
+        for sessions in (self._session_table.alive, self._session_table.ending):
             for session in sessions.values():
                 for slot in session.dedups:
                     if slot in self.slots:
@@ -231,11 +231,12 @@ class SlotExport:
                         break
         return with_rows
 
-    def _session(self, session: Session) -> bytes:
+    def _encode_session(self, session: Session) -> bytes:
         """Encodes a session that has state in the moving slots, as a row to send to their new group.
 
         The row has the session's state, id, registration counter and timeout (``SESSION_HEAD``). For each
-        moving slot that the session uses, the numbers that identify the session there follow (``NUMBERED``).
+        moving slot that the session uses, the numbers that identify the session there follow
+        (``SLOT_NUMBERING``).
         """
         state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
         if session.alive:
@@ -244,10 +245,10 @@ class SlotExport:
         for slot, dedup in session.dedups.items():
             if slot in self.slots:
                 incarnation = session.incarnations.get(slot, session.number)
-                parts.append(NUMBERED.pack(slot, dedup.session, incarnation))
+                parts.append(SLOT_NUMBERING.pack(slot, dedup.session, incarnation))
         return encode_change(PUT, staged_prefix(self.move) + U64.pack(session.number), b"".join(parts))
 
-    def activation(self) -> bytes:
+    def encode_activation(self) -> bytes:
         """Returns the body of the ACTIVATE record, which tells the target group to start serving the copied
         slots. The record's ``number`` field must be :attr:`chunks`, the number of chunks sent, so that the
         target can check that it has them all.
@@ -255,45 +256,45 @@ class SlotExport:
         Call this when the export is complete. The body contains the source group's log time, so build it
         again for each attempt.
         """
-        made, revision = self._slots.timers.count.made, self._context.revision
+        timers_created, revision = self._slots.timers.count.made, self._context.revision
         count = len(self.slots) | self._context.level_carried << LEVEL_SHIFT
-        parts = [ACTIVATION.pack(self._digest, revision, made, count)]
+        parts = [ACTIVATION.pack(self._digest, revision, timers_created, count)]
         for slot in self.slots:
             moved = self._slots.moved.get(slot)
             offset_ms = 0 if moved is None else moved.offset_ms
             parts.append(SLOT_TIME.pack(slot, self._context.group_time_ms + offset_ms))
         # A session can end after it was staged. Its locks must then be free in the target, too.
-        parts += [U64.pack(number) for number in self._staged if number not in self._table.alive]
+        parts += [U64.pack(number) for number in self._staged if number not in self._session_table.alive]
         return b"".join(parts)
 
     # -- what flushes tell ---------------------------------------------------------------------------------
 
-    def changed(self, prefix: bytes, keys: Mapping[bytes, bytes | None]) -> None:
+    def on_rows_changed(self, prefix: bytes, keys: Mapping[bytes, bytes | None]) -> None:
         """Records which rows of the exported slots a flush has changed, so that they are sent later. In
         ``keys``, None stands for a removed row."""
         if self._is_frozen:
             return
         if prefix == _TIMERS:
-            self._timers_changed(keys)
+            self._on_timers_changed(keys)
         elif len(prefix) >= U16.size and prefix[0] << 8 | prefix[1] in self.slots:
             for key in keys:
                 self._dirty[prefix + key] = None
 
-    def _timers_changed(self, rows: Mapping[bytes, bytes | None]) -> None:
+    def _on_timers_changed(self, rows: Mapping[bytes, bytes | None]) -> None:
         for handle, row in rows.items():
             slot = self._timers.pop(handle, GROUP_SLOT) if row is None else timer_slot(row)
-            if slot in self._original:
+            if slot in self._never_moved:
                 if row is not None:
                     self._timers[handle] = slot
                 self._dirty[_timer_key(slot, handle)] = None
 
-    def dropped(self, first: bytes, last: bytes) -> None:
+    def on_range_dropped(self, first: bytes, last: bytes) -> None:
         """Records a key range that a flush has removed from an exported slot, so that the target removes it,
         too."""
         if not self._is_frozen and first[0] << 8 | first[1] in self.slots:
             self._drops.append((first, last))
 
-    def flushed(self) -> None:
+    def on_flushed(self) -> None:
         """Tells this copy of moving slots that everything applied so far is flushed. If the slots are frozen
         by now, the store has their final state, and the copy can be completed. Freezing alone is not enough,
         because the copy reads only from the store."""
@@ -312,7 +313,7 @@ def _timer_key(slot: int, handle: bytes) -> bytes:
     return host_prefix(slot, HostTable.TIMER) + handle
 
 
-class Tap:
+class TrackingSink:
     """A sink that forwards the writes of a flush to the real sink, and reports the changed keys to the
     running copies of moving slots."""
 
@@ -326,22 +327,22 @@ class Tap:
         """Sets a row."""
         self._sink.put(key, value)
         for export in self._exports:
-            export.changed(key, {b"": value})
+            export.on_rows_changed(key, {b"": value})
 
     def delete(self, key: bytes) -> None:
         """Removes a row."""
         self._sink.delete(key)
         for export in self._exports:
-            export.changed(key, {b"": None})
+            export.on_rows_changed(key, {b"": None})
 
     def write(self, prefix: bytes, rows: Mapping[bytes, bytes | None]) -> None:
         """Sets the ``rows``, with ``prefix`` before each key, and removes those whose value is None."""
         self._sink.write(prefix, rows)
         for export in self._exports:
-            export.changed(prefix, rows)
+            export.on_rows_changed(prefix, rows)
 
     def drop(self, first: bytes, last: bytes) -> None:
         """Removes a range of rows."""
         self._sink.drop(first, last)
         for export in self._exports:
-            export.dropped(first, last)
+            export.on_range_dropped(first, last)

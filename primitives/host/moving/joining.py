@@ -30,43 +30,47 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
     must end. The code CONDITION means that nothing was transferred, because a newer JOIN came first or an
     administrator has closed the temporary session.
     """
-    slot, args, own = command.slot, command.args, sessions.own(command.session_id)
+    slot, args, registered = command.slot, command.args, sessions.find_registered(command.session_id)
     if len(args) != 1 or type(args[0]) is not int or not 0 < args[0] < 1 << 63:
         return Code.BAD_REQUEST, []
-    if own is None or own.number != command.number or own.closing:
+    if registered is None or registered.number != command.number or registered.closing:
         return Code.SESSION_LOST, []
     incarnation: int = args[0]
-    present = own.incarnations.get(slot, own.number) if slot in own.dedups else 0
-    if present >= incarnation:  # A retry, or a delayed JOIN that must not replace the newer row.
-        return Code.OK if present == incarnation else Code.CONDITION, []
+    current_incarnation = (
+        registered.incarnations.get(slot, registered.number) if slot in registered.dedups else 0
+    )
+    if current_incarnation >= incarnation:  # A retry, or a delayed JOIN that must not replace the newer row.
+        return Code.OK if current_incarnation == incarnation else Code.CONDITION, []
     moved = sessions.moved.get(slot)
     # No row came with the slot: the client sends this JOIN after a takeover or a restore from backup.
     if moved is None:
-        if present:
-            sessions.attach(own, own.dedups[slot], incarnation)
-            sessions.touch_session(own)
+        if current_incarnation:
+            sessions.attach(registered, registered.dedups[slot], incarnation)
+            sessions.touch_session(registered)
         else:
-            sessions.begin_row(own, slot, own.number, incarnation)
+            sessions.create_dedup(registered, slot, registered.number, incarnation)
         return Code.OK, []
-    inherited = moved.clients.get((incarnation, own.id))
+    inherited = moved.clients.get((incarnation, registered.id))
     if inherited is not None and inherited.closing:  # The row must not escape an administrator's CLOSE.
         return Code.CONDITION, []
-    spent: list[Session] = []
-    if present:
+    unneeded_sessions: list[Session] = []
+    if current_incarnation:
         # The client has given up the row that an earlier JOIN took. Only the end of a session releases what
         # a row holds, so the row passes to a session that exists just to be ended.
-        spent.append(Session(revision, own.id, own.count, own.info.timeout_ms))
-        sessions.inherit(spent[0])
-        sessions.pass_row(slot, own, spent[0], 0)
-    namesake = moved.clients.get((own.number, own.id))
+        unneeded_sessions.append(
+            Session(revision, registered.id, registered.count, registered.info.timeout_ms)
+        )
+        sessions.inherit(unneeded_sessions[0])
+        sessions.transfer_dedup(slot, registered, unneeded_sessions[0], 0)
+    namesake = moved.clients.get((registered.number, registered.id))
     if namesake is not None and namesake is not inherited:
         # Hide this row from the client. Otherwise, once the registration has ended, its late commands would
         # be attributed to this row.
-        sessions.pass_row(slot, namesake, namesake, 0)
+        sessions.transfer_dedup(slot, namesake, namesake, 0)
     if inherited is None:  # The client begins a new incarnation.
-        sessions.begin_row(own, slot, revision, incarnation)
+        sessions.create_dedup(registered, slot, revision, incarnation)
     else:
-        sessions.pass_row(slot, inherited, own, incarnation)
+        sessions.transfer_dedup(slot, inherited, registered, incarnation)
         if not inherited.dedups:  # Otherwise it still has rows in other slots of the same move.
-            spent.append(inherited)
-    return Code.OK, spent
+            unneeded_sessions.append(inherited)
+    return Code.OK, unneeded_sessions

@@ -34,17 +34,17 @@ def encode_change(kind: int, key: bytes, value: bytes = b"") -> bytes:
     return b"".join((_CHANGE.pack(kind, len(key), len(value)), key, value))
 
 
-def decode_changes(body: bytes, at: int) -> Iterator[Change]:
-    """Decodes the row changes in a chunk of a slot move, from the offset ``at`` on. Raises ``struct.error``
-    or :class:`BadRecord` if it is malformed."""
-    while at < len(body):
-        kind, key_bytes, value_bytes = _CHANGE.unpack_from(body, at)
-        at += _CHANGE.size
-        end = at + key_bytes + value_bytes
+def decode_changes(body: bytes, offset: int) -> Iterator[Change]:
+    """Decodes the row changes in a chunk of a slot move, from the offset ``offset`` on. Raises
+    ``struct.error`` or :class:`BadRecord` if it is malformed."""
+    while offset < len(body):
+        kind, key_bytes, value_bytes = _CHANGE.unpack_from(body, offset)
+        offset += _CHANGE.size
+        end = offset + key_bytes + value_bytes
         if end > len(body) or not PUT <= kind <= DROP:
             raise BadRecord("not a change of staged rows")
-        yield kind, body[at : at + key_bytes], body[at + key_bytes : end]
-        at = end
+        yield kind, body[offset : offset + key_bytes], body[offset + key_bytes : end]
+        offset = end
 
 
 def encode_head(slots: dict[int, int]) -> bytes:
@@ -57,15 +57,15 @@ def decode_head(body: bytes) -> tuple[dict[int, int], int]:
     """Decodes the header of a slot move's first chunk. Returns the moving slots with their epochs, and the
     offset of the first row change."""
     (size,) = U32.unpack_from(body)
-    at = U32.size + size
-    return decode_slots(body[U32.size : at]), at
+    offset = U32.size + size
+    return decode_slots(body[U32.size : offset]), offset
 
 
 def next_digest(digest: bytes, body: bytes) -> bytes:
     """Returns the running hash of a move's chunks, given the hash so far and the body of the next chunk."""
-    hashed = blake2b(digest, digest_size=DIGEST_BYTES)
-    hashed.update(body)
-    return hashed.digest()
+    hasher = blake2b(digest, digest_size=DIGEST_BYTES)
+    hasher.update(body)
+    return hasher.digest()
 
 
 class StagedRows:
@@ -105,7 +105,7 @@ class StagedRows:
 
     def drop_prefix(self, prefix: bytes) -> None:
         """Removes all rows whose keys start with ``prefix``."""
-        self.drop(prefix, prefix + _LAST)
+        self.drop(prefix, prefix + _MAX_KEY_SUFFIX)
 
     def flush(self, sink: Sink) -> None:
         """Passes the changes to ``sink``."""
@@ -118,17 +118,20 @@ class StagedRows:
         self.bytes = 0
 
 
-_LAST: Final = b"\xff" * 16
+_MAX_KEY_SUFFIX: Final = b"\xff" * 16
 """A suffix that makes an upper bound for all keys with the prefix of a slot or a move. No real key reaches
 it, because primitives' ids begin with a slot, and revisions have only 63 bits."""
 
 
-def are_within(changes: list[Change], slots: Container[int], staged: bytes) -> bool:
+def are_within(changes: list[Change], slots: Container[int], sessions_prefix: bytes) -> bool:
     """Returns whether the row changes that a slot move has sent touch only keys that the move may write: keys
-    of the moving ``slots``, or keys with the prefix ``staged``, under which the arriving sessions are
-    kept."""
+    of the moving ``slots``, or keys with the prefix ``sessions_prefix``, under which the arriving sessions
+    are kept."""
     for kind, key, value in changes:
-        for at in (key, value) if kind == DROP else (key,):
-            if len(at) < 2 or (at[0] << 8 | at[1] not in slots and not at.startswith(staged)):
+        for touched_key in (key, value) if kind == DROP else (key,):
+            if len(touched_key) < 2 or (
+                touched_key[0] << 8 | touched_key[1] not in slots
+                and not touched_key.startswith(sessions_prefix)
+            ):
                 return False
     return True

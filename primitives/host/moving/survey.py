@@ -8,7 +8,7 @@ from typing import Final
 from quorate.primitives.host.partitions.catalog import NAMES
 from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.host.rows.layout import PREFIX, HostTable, host_prefix, table_prefix
-from quorate.primitives.host.rows.ranges import RangeReader, under
+from quorate.primitives.host.rows.ranges import RangeReader, prefix_ranges
 from quorate.primitives.host.rows.tables import Rows
 from quorate.primitives.wire.ids import CATALOG_ID
 
@@ -28,7 +28,7 @@ class SlotSurvey:
         prefixes = [table_prefix(slot, CATALOG_ID, 0, NAMES) for slot in self.names]
         if with_timers:
             prefixes += [host_prefix(slot, HostTable.TIMER) for slot in self.names]
-        self._reader: Final = RangeReader(under(prefixes))
+        self._reader: Final = RangeReader(prefix_ranges(prefixes))
 
     def advance(self, budget: WorkBudget) -> bool:
         """Continues reading until ``budget`` is spent. Returns whether everything is read."""
@@ -39,4 +39,4 @@ class SlotSurvey:
                 self._reader.skip_range()
             else:
                 self.names[slot].append((key[PREFIX.size :], row))
-        return not self._reader.left
+        return not self._reader.ranges_left

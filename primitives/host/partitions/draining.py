@@ -25,7 +25,14 @@ from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.deleting import Deleting
 from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.rows.layout import ATTENDED, HOST_TARGET, OF_TARGET, HostTimer, Mark, target_of
+from quorate.primitives.host.rows.layout import (
+    ATTENDED,
+    HOST_TARGET,
+    TARGET_TIMER,
+    HostTimer,
+    Mark,
+    target_of,
+)
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.two_phase.reservations import Reservations
 from quorate.primitives.replicated.machine import OK, Result
@@ -35,11 +42,11 @@ TIMEOUTS_WAITED: Final = 2
 CHECK_MS: Final = 1000
 """How often a deletion checks whether it has waited long enough for a holder."""
 
-_TELL: Final = 0
-_LIMIT: Final = 1
+_STEP_NOTIFY: Final = 0
+_STEP_EVICT: Final = 1
 
 
-class Draining:
+class PartitionDrainer:
     """Postpones the deletion of a group's partitions until sessions have released their grants in them, such
     as locks."""
 
@@ -62,7 +69,7 @@ class Draining:
         self._tables: Final = tables
         self._deleting: Final = deleting
 
-    def command(self, op: int, key: Target, session: int, sequence: int) -> tuple[int, bytes]:
+    def apply_holder_op(self, op: int, key: Target, session: int, sequence: int) -> tuple[int, bytes]:
         """Executes a command of a client that holds grants in the partition ``key``. Returns the code and the
         encoded answer.
 
@@ -72,13 +79,13 @@ class Draining:
         """
         context = self._execution.context
         instance = self._instances.find(key)
-        drains = instance is not None and self._began_ms(instance) >= 0
+        is_draining = instance is not None and self._drain_start_ms(instance) >= 0
         if op == SessionOp.ATTEND:
-            code = Code.UNKNOWN_PRIMITIVE if instance is None or drains else Code.PENDING
+            code = Code.UNKNOWN_PRIMITIVE if instance is None or is_draining else Code.PENDING
             return code, encode_answer(code, context.revision)
-        if instance is None or not drains:
+        if instance is None or not is_draining:
             return Code.OK, encode_answer(Code.OK, context.revision)
-        return self._execution.execute(instance, session, sequence, _let_go, instance, session)
+        return self._execution.execute(instance, session, sequence, _release_grants, instance, session)
 
     def finish(self) -> None:
         """Finishes the pending deletions of partitions whose last grant was released by the record being
@@ -90,29 +97,33 @@ class Draining:
             if self._reservations.is_reserved(key):
                 continue
             instance = self._instances.find(key)
-            if instance is not None and self._began_ms(instance) >= 0 and self._keeper(instance) is None:
-                self._deleting.drained(instance)
+            if (
+                instance is not None
+                and self._drain_start_ms(instance) >= 0
+                and self._find_holder(instance) is None
+            ):
+                self._deleting.on_drained(instance)
 
-    def timer(self, payload: bytes) -> None:
+    def on_timer(self, payload: bytes) -> None:
         """Handles the timer of a partition whose deletion waits for sessions to release their grants.
 
         First it notifies these sessions of the deletion, one batch each time. Then, if the primitive stores
         data besides grants, as a map does, it checks regularly for clients of older releases, which cannot be
         notified. Their grants are released by force after a timeout.
         """
-        _, step, target = OF_TARGET.unpack_from(payload)
+        _, step, target = TARGET_TIMER.unpack_from(payload)
         key = target_of(target)
         instance = self._instances.find(key)
         if instance is None:
             return
-        if step == _TELL:
-            cursor = self._deleting.dismiss((key[0], key[1], key[2] | ATTENDED), payload[OF_TARGET.size :])
+        if step == _STEP_NOTIFY:
+            cursor = self._deleting.dismiss((key[0], key[1], key[2] | ATTENDED), payload[TARGET_TIMER.size :])
             if cursor is not None:
-                self._arm(0, OF_TARGET.pack(HostTimer.DRAIN, _TELL, target) + cursor)
+                self._arm(0, TARGET_TIMER.pack(HostTimer.DRAIN, _STEP_NOTIFY, target) + cursor)
                 return
         if not instance.machine.HOLDS_ONLY:
             after_ms = 0 if self._evict(instance) else CHECK_MS
-            self._arm(after_ms, OF_TARGET.pack(HostTimer.DRAIN, _LIMIT, target))
+            self._arm(after_ms, TARGET_TIMER.pack(HostTimer.DRAIN, _STEP_EVICT, target))
 
     def _evict(self, instance: Instance) -> bool:
         """Releases by force a batch of the grants of the first session that blocks a partition's deletion.
@@ -121,34 +132,34 @@ class Draining:
         This happens only if the client runs a version of Quorate that is too old to give up its grants on
         request, and the deletion has waited for ``TIMEOUTS_WAITED`` times the session's timeout.
         """
-        number = self._keeper(instance)
-        session = None if number is None else self._sessions.in_slot(instance.key[0], number)
+        number = self._find_holder(instance)
+        session = None if number is None else self._sessions.find_in_slot(instance.key[0], number)
         if session is None or session.count & LETS_GO:
             return False
-        waited_ms = self._execution.context.log_time_ms - self._began_ms(instance)
+        waited_ms = self._execution.context.log_time_ms - self._drain_start_ms(instance)
         if waited_ms < TIMEOUTS_WAITED * session.info.timeout_ms:
             return False
-        return isinstance(self._execution.run(instance, 0, 0, _let_go, instance, number), tuple)
+        return isinstance(self._execution.run(instance, 0, 0, _release_grants, instance, number), tuple)
 
     def _arm(self, after_ms: int, payload: bytes) -> None:
         context = self._execution.context
         self._tables.begin()
         context.timers.arm(context.log_time_ms + after_ms, HOST_TARGET, payload)
 
-    def _keeper(self, instance: Instance) -> int | None:
+    def _find_holder(self, instance: Instance) -> int | None:
         context = self._execution.context
         context.begin(instance, 0, 0)
         self._tables.begin_query()
-        return instance.machine.keeper(context)
+        return instance.machine.find_blocking_holder(context)
 
-    def _began_ms(self, instance: Instance) -> int:
+    def _drain_start_ms(self, instance: Instance) -> int:
         """Returns the log time since which the partition's deletion has waited for grants to be released, or
         -1 if no deletion waits."""
         mark = self._execution.context.mark_of(instance)
         return -1 if mark is None or mark[0] != Mark.DRAINING else int(U64.unpack_from(mark, 1)[0])
 
 
-def _let_go(context: HostContext, instance: Instance, session: int) -> Result:
+def _release_grants(context: HostContext, instance: Instance, session: int) -> Result:
     """Releases a batch of a live session's grants in the partition ``instance``, as if the session had ended.
     Returns OK if all are released, or the code CONDITION if the call must be repeated."""
     return OK if instance.machine.session_ended(context, session) else (Code.CONDITION, b"")

@@ -15,12 +15,12 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.host.execution import Execution
-from quorate.primitives.host.partitions.catalog import CatalogMachine, decode_listed_row
+from quorate.primitives.host.partitions.catalog import CatalogMachine, decode_listing_row
 from quorate.primitives.host.partitions.instances import Instance, Instances
 from quorate.primitives.host.rows.layout import (
     HOST_TARGET,
-    OF_TARGET,
     TARGET,
+    TARGET_TIMER,
     HostTimer,
     Mark,
     drop_payload,
@@ -30,13 +30,13 @@ from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.wire.ids import CATALOG_ID
 
-NAMES_A_SLICE: Final = 200
+NAMES_PER_SLICE: Final = 200
 
-_LOOK: Final = 0
-_REMOVE: Final = 1
+_STEP_CHECK: Final = 0
+_STEP_REMOVE: Final = 1
 
 
-class Idling:
+class IdleRemover:
     """Handles the timers that automatically remove a group's unused locks and elections, which would
     otherwise pile up."""
 
@@ -48,32 +48,32 @@ class Idling:
         self._tables: Final = tables
         self._slots: Final = slots
 
-    def timer(self, payload: bytes) -> None:
+    def on_timer(self, payload: bytes) -> None:
         """Handles a due timer: checks whether a primitive is idle and marks it, or removes a primitive that
         has not been used since it was marked as idle."""
-        _, step, target = OF_TARGET.unpack(payload)
+        _, step, target = TARGET_TIMER.unpack(payload)
         instance = self._instances.find(target_of(target))
         if instance is None:
             return
         mark = self._execution.context.mark_of(instance)
-        if step == _LOOK:
+        if step == _STEP_CHECK:
             if mark is None:
-                self._look(instance)
+                self._check_idle(instance)
         elif mark is not None and mark[0] == Mark.IDLE:
             self._remove(instance)
 
-    def _look(self, instance: Instance) -> None:
+    def _check_idle(self, instance: Instance) -> None:
         context, machine = self._execution.context, instance.machine
         context.begin(instance, 0, 0)
         self._tables.begin_query()
-        is_held, is_awaited = machine.keeper(context) is not None, machine.is_awaited(context)
+        is_held, is_awaited = machine.find_blocking_holder(context) is not None, machine.has_waiters(context)
         self._tables.begin()
         if is_held:
             context.set_mark(instance, bytes((Mark.HELD,)))
         elif is_awaited:
-            context.look_later(instance.target)
+            context.schedule_idle_check(instance.target)
         else:
-            payload = OF_TARGET.pack(HostTimer.IDLE, _REMOVE, instance.target)
+            payload = TARGET_TIMER.pack(HostTimer.IDLE, _STEP_REMOVE, instance.target)
             handle = context.timers.arm(context.log_time_ms + machine.IDLE_MS, HOST_TARGET, payload)
             context.set_mark(instance, bytes((Mark.IDLE,)) + handle)
 
@@ -106,15 +106,17 @@ class Idling:
         election a timer that checks whether it is unused and can be removed. It does no harm if a primitive
         already has such a timer."""
         context = self._execution.context
-        names = list(islice(context.group_names().scan(start), NAMES_A_SLICE))
-        following = b""
+        names = list(islice(context.group_names().scan(start), NAMES_PER_SLICE))
+        next_start = b""
         for name, row in names:
-            slot, revision, type, partitions = decode_listed_row(row)
+            slot, revision, type, partitions = decode_listing_row(row)
             machine = self._instances.machine(type)
             if machine is not None and machine.IDLE_MS and not partitions and slot in self._slots.epochs:
                 self._tables.begin()
                 context.enter(self._slots.moved.get(slot))
-                context.look_later(TARGET.pack(slot, slot, revision, 0))
-            following = name + b"\0"
-        if len(names) == NAMES_A_SLICE:
-            self._slots.timers.arm(context.group_time_ms, HOST_TARGET, bytes((HostTimer.SURVEY,)) + following)
+                context.schedule_idle_check(TARGET.pack(slot, slot, revision, 0))
+            next_start = name + b"\0"
+        if len(names) == NAMES_PER_SLICE:
+            self._slots.timers.arm(
+                context.group_time_ms, HOST_TARGET, bytes((HostTimer.SURVEY,)) + next_start
+            )

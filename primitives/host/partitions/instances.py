@@ -25,11 +25,11 @@ class Instance:
 
     __slots__ = (
         "_digests",
-        "_numbered",
         "_tables",
+        "_tables_by_number",
         "config",
         "history",
-        "is_compared",
+        "is_user_machine",
         "key",
         "machine",
         "moved",
@@ -48,12 +48,12 @@ class Instance:
         digests: BufferedTable | None = None,
     ) -> None:
         self._tables: Final = tables
-        self._numbered: Final[list[BufferedTable | None]] = []
+        self._tables_by_number: Final[list[BufferedTable | None]] = []
         """The partition's tables by number; None for a table that was not used yet."""
         self.key: Final = key
         """Slot, primitive and partition."""
         self.machine: Final = machine
-        self.is_compared: Final = digests is not None
+        self.is_user_machine: Final = digests is not None
         """Whether a user wrote the state machine, so that its replicas are checked for divergence; see
         ``comparing.py``."""
         self._digests: Final = digests
@@ -87,15 +87,15 @@ class Instance:
     def table(self, number: int) -> BufferedTable:
         """Returns one of the key-value tables in which the partition's state machine keeps its data. Raises
         ``struct.error`` unless ``number`` is from 0 to 255."""
-        numbered = self._numbered
-        if 0 <= number < len(numbered):
-            table = numbered[number]
+        tables = self._tables_by_number
+        if 0 <= number < len(tables):
+            table = tables[number]
             if table is not None:
                 return table
         slot, primitive, partition = self.key
         table = self._tables.table(table_prefix(slot, primitive, partition, number))
-        numbered += [None] * (number + 1 - len(numbered))
-        numbered[number] = table
+        tables += [None] * (number + 1 - len(tables))
+        tables[number] = table
         return table
 
 
@@ -103,7 +103,7 @@ class Instances:
     """The partitions of primitives (instances) in a group. Each is described by a row in its slot, and the
     recently used partitions are cached in memory."""
 
-    __slots__ = ("_found", "_last", "_machines", "_moved", "_slots", "_tables", "has_compared")
+    __slots__ = ("_cache", "_last", "_machines", "_moved", "_slot_tables", "_tables", "has_user_machines")
 
     def __init__(
         self, tables: Tables, machines: Mapping[int, Machine], moved: Mapping[int, MovedSlot]
@@ -111,24 +111,24 @@ class Instances:
         self._moved: Final = moved
         self._tables: Final = tables
         self._machines: Final = machines
-        self._found: dict[Target, Instance] = {}
+        self._cache: dict[Target, Instance] = {}
         self._last: Instance | None = None
         """The instance that :meth:`find` returned last. Consecutive commands mostly go to the same
         instance."""
-        self._slots: dict[tuple[int, int], BufferedTable] = {}
-        self.has_compared = False
+        self._slot_tables: dict[tuple[int, int], BufferedTable] = {}
+        self.has_user_machines = False
         """Whether an instance of a user's state machine has been loaded or created since the group was
         opened."""
 
     def slot_table(self, slot: int, table: int) -> BufferedTable:
         """Returns one of a slot's bookkeeping tables, which belong to no primitive. ``table`` is a number
         from ``HostTable``."""
-        buffered = self._slots.get((slot, table))
-        if buffered is None:
-            buffered = self._tables.host_table(host_prefix(slot, table))
-            self._slots[slot, table] = buffered
+        cached_table = self._slot_tables.get((slot, table))
+        if cached_table is None:
+            cached_table = self._tables.host_table(host_prefix(slot, table))
+            self._slot_tables[slot, table] = cached_table
             self._tables.count_object(_SLOT_ENTRY_BYTES)
-        return buffered
+        return cached_table
 
     def machine(self, type: int) -> Machine | None:
         """Returns the state machine of a type, or None for an unknown type."""
@@ -143,12 +143,12 @@ class Instances:
             last_key = last.key
             if last_key[1] is key[1] and last_key[0] == key[0] and last_key[2] == key[2]:
                 return last
-        instance = self._found.get(key)
+        instance = self._cache.get(key)
         if instance is None:
             instance = self._load(key)
             if instance is None:
                 return None
-            self._found[key] = instance
+            self._cache[key] = instance
             self._tables.count_object(_INSTANCE_BYTES + len(instance.config))
         self._last = instance
         return instance
@@ -175,7 +175,7 @@ class Instances:
         """Creates the in-memory object for the partition ``key``, without storing a row."""
         digests = None
         if machine.IS_COMPARED:
-            self.has_compared = True
+            self.has_user_machines = True
             digests = self.slot_table(key[0], HostTable.DIGEST)
         moved = self._moved.get(key[0])
         return Instance(self._tables, key, machine, type, config, moved=moved, digests=digests)
@@ -193,24 +193,24 @@ class Instances:
         removal is undone if the current command fails."""
         slot, primitive, partition = key
         self.slot_table(slot, HostTable.INSTANCE).delete(_row_key(primitive, partition))
-        instance = self._found.pop(key, None)
+        instance = self._cache.pop(key, None)
         if instance is not None:
             instance.drop_digest()
         self._last = None
 
     def forget_slots(self, slots: Container[int]) -> None:
         """Drops everything of these slots from memory. Call it after a flush."""
-        for key in [key for key in self._found if key[0] in slots]:
-            del self._found[key]
-        for at in [at for at in self._slots if at[0] in slots]:
-            del self._slots[at]
+        for key in [key for key in self._cache if key[0] in slots]:
+            del self._cache[key]
+        for at in [at for at in self._slot_tables if at[0] in slots]:
+            del self._slot_tables[at]
         self._last = None
 
     def forget(self) -> None:
         """Drops all cached partition objects, and the slots' cached bookkeeping tables, from memory. Call it
         after a flush."""
-        self._found.clear()
-        self._slots.clear()
+        self._cache.clear()
+        self._slot_tables.clear()
         self._last = None
 
 

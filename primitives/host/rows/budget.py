@@ -20,9 +20,9 @@ from __future__ import annotations
 
 from typing import Final
 
-SEEKS_A_ROUND: Final = 32
-ROWS_A_ROUND: Final = 4000
-BYTES_A_ROUND: Final = 1 << 20
+SEEKS_PER_ROUND: Final = 32
+ROWS_PER_ROUND: Final = 4000
+BYTES_PER_ROUND: Final = 1 << 20
 
 
 class WorkBudget:
@@ -31,7 +31,10 @@ class WorkBudget:
     __slots__ = ("_rows_max", "_seeks_max", "_size_max", "is_limited", "rows", "seeks", "size")
 
     def __init__(
-        self, seeks_max: int = SEEKS_A_ROUND, rows_max: int = ROWS_A_ROUND, size_max: int = BYTES_A_ROUND
+        self,
+        seeks_max: int = SEEKS_PER_ROUND,
+        rows_max: int = ROWS_PER_ROUND,
+        size_max: int = BYTES_PER_ROUND,
     ) -> None:
         self._seeks_max: Final = seeks_max
         self._rows_max: Final = rows_max
@@ -63,7 +66,7 @@ class WorkBudget:
         self.size += other.size
 
 
-def unlimited() -> WorkBudget:
+def unlimited_budget() -> WorkBudget:
     """Returns a budget that is never spent, for work that cannot wait for another round."""
     budget = WorkBudget()
     budget.is_limited = False

@@ -69,7 +69,7 @@ ATTENDED: Final = 0x8000
 """A flag in the partition number that is stored for a deferred command. It marks an ATTEND, which waits for
 the partition's deletion and not for a grant."""
 
-OF_TARGET: Final = struct.Struct(">BB14s")
+TARGET_TIMER: Final = struct.Struct(">BB14s")
 """The payload of a host's timer for one partition: the ``HostTimer`` kind, the phase of the work (from 0) and
 the partition's ``TARGET``. A cursor may follow."""
 DELETION: Final = struct.Struct(">BHQH")
@@ -86,7 +86,7 @@ def target_of(packed: bytes) -> tuple[int, PrimitiveId, int]:
 
 def drop_payload(target: bytes) -> bytes:
     """Returns the payload of the timer that starts to remove the rows of a deleted partition."""
-    return OF_TARGET.pack(HostTimer.DROP, 0, target)
+    return TARGET_TIMER.pack(HostTimer.DROP, 0, target)
 
 
 def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
@@ -178,12 +178,12 @@ def timer_slot(row: bytes) -> int:
         HostTimer.FAILING,
         HostTimer.DUE,
     ):
-        at = TARGET.size + 2
+        slot_offset = TARGET.size + 2
     elif kind in (HostTimer.DELETION, HostTimer.ATTEMPTS):
-        at = TARGET.size + 1
+        slot_offset = TARGET.size + 1
     else:
         return GROUP_SLOT
-    return row[at] << 8 | row[at + 1]
+    return row[slot_offset] << 8 | row[slot_offset + 1]
 
 
 def table_prefix(slot: int, primitive: PrimitiveId, partition: int, table: int) -> bytes:
@@ -197,7 +197,7 @@ def host_prefix(slot: int, table: int) -> bytes:
     return PREFIX.pack(slot, HOST_ID[0], HOST_ID[1], 0, table)
 
 
-def after(prefix: bytes) -> bytes | None:
+def prefix_end(prefix: bytes) -> bytes | None:
     """Returns the lowest key after all that start with ``prefix``, or None if there is none."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else None

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorate.primitives.host.rows.budget import WorkBudget
-from quorate.primitives.host.rows.layout import after
+from quorate.primitives.host.rows.layout import prefix_end
 from quorate.primitives.host.rows.tables import Rows
 
 
@@ -25,7 +25,7 @@ class RangeReader:
         self._unread: Final[list[tuple[bytes, bytes | None]]] = list(reversed(ranges))
 
     @property
-    def left(self) -> int:
+    def ranges_left(self) -> int:
         """The number of ranges that may still have unread rows."""
         return len(self._unread)
 
@@ -57,6 +57,6 @@ class RangeReader:
             self._unread[-1] = end, end
 
 
-def under(prefixes: Sequence[bytes]) -> list[tuple[bytes, bytes | None]]:
+def prefix_ranges(prefixes: Sequence[bytes]) -> list[tuple[bytes, bytes | None]]:
     """Returns the ranges of the keys that begin with one of ``prefixes``, in ascending order."""
-    return [(prefix, after(prefix)) for prefix in sorted(prefixes)]
+    return [(prefix, prefix_end(prefix)) for prefix in sorted(prefixes)]

@@ -22,7 +22,7 @@ EXPIRED: Final = "the pause of a group has expired"
 decide to retry."""
 
 
-class Pauses:
+class CommitPauses:
     """Tracks the pauses of commit decisions in a group. Each pause has a token that is used only once."""
 
     __slots__ = ("_instances", "_rows", "_timers")
@@ -35,23 +35,23 @@ class Pauses:
     def _table(self) -> BufferedTable:
         return self._instances.slot_table(GROUP_SLOT, HostTable.PAUSE)
 
-    def _loaded(self) -> dict[bytes, bytes]:
+    def _load_pauses(self) -> dict[bytes, bytes]:
         if self._rows is None:
             self._rows = dict(self._table().scan())
         return self._rows
 
     @property
     def is_paused(self) -> bool:
-        return bool(self._loaded())
+        return bool(self._load_pauses())
 
     @property
     def tokens(self) -> list[bytes]:
-        return sorted(self._loaded())
+        return sorted(self._load_pauses())
 
     def pause(self, token: bytes, until_ms: int) -> Result:
         """Begins a pause that lasts until ``until_ms``. Does nothing if a pause with this token is already
         active."""
-        rows = self._loaded()
+        rows = self._load_pauses()
         if token not in rows:
             rows[token] = self._timers.arm(until_ms, HOST_TARGET, bytes((HostTimer.RESUME,)) + token)
             self._table().put(token, rows[token])
@@ -59,7 +59,7 @@ class Pauses:
 
     def resume(self, token: bytes) -> Result:
         """Ends the pause with this token. Returns the code CONDITION if it has already ended."""
-        timer = self._loaded().pop(token, None)
+        timer = self._load_pauses().pop(token, None)
         if timer is None:
             return Code.CONDITION, EXPIRED.encode()
         self._timers.disarm(timer)

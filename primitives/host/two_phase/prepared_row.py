@@ -41,8 +41,20 @@ def encode_prepared(row: PreparedRow) -> bytes:
 
 def decode_prepared(data: bytes) -> PreparedRow:
     """Decodes a row of ``HostTable.RESERVATION``."""
-    session, sequence, at_ms, level, decider, epoch, revision, alive, ended = _HEAD.unpack_from(data)
-    steps_at = _HEAD.size + U64.size * (alive + ended)
-    seen = [one[0] for one in U64.iter_unpack(data[_HEAD.size : steps_at])]
-    ticket, steps = Ticket(epoch, revision), data[steps_at:]
-    return PreparedRow(session, sequence, at_ms, level, decider, ticket, seen[:alive], seen[alive:], steps)
+    session, sequence, prepared_ms, level, decider, epoch, revision, alive_count, ended_count = (
+        _HEAD.unpack_from(data)
+    )
+    steps_offset = _HEAD.size + U64.size * (alive_count + ended_count)
+    sessions = [fields[0] for fields in U64.iter_unpack(data[_HEAD.size : steps_offset])]
+    ticket, steps = Ticket(epoch, revision), data[steps_offset:]
+    return PreparedRow(
+        session,
+        sequence,
+        prepared_ms,
+        level,
+        decider,
+        ticket,
+        sessions[:alive_count],
+        sessions[alive_count:],
+        steps,
+    )

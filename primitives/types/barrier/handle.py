@@ -14,7 +14,7 @@ from quorate.primitives.replicated.gate import PASSED
 from quorate.primitives.replicated.line import WAITERS_MAX
 from quorate.primitives.types.barrier.machine import PARTIES_DEFAULT, STATE, BarrierMachine, Op, QueryOp
 from quorate.primitives.wire.records import U64, Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 
 class BrokenBarrier(QuorateError):
@@ -33,11 +33,11 @@ class Round(Held):
 
     WHAT = "the round at"
 
-    __slots__ = ("_waits",)
+    __slots__ = ("_waits_on_release",)
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
         super().__init__(port, ref, token, lease)
-        self._waits = False
+        self._waits_on_release = False
 
     @single_request(WAIT)
     async def leave(self) -> None:
@@ -45,20 +45,20 @@ class Round(Held):
         the lease is lost. If the call is cancelled, the client still leaves the round."""
         if self.state == RELEASED:
             return
-        self._waits = True
+        self._waits_on_release = True
         try:
             if not await self.release():
                 raise SessionLost(
-                    f"the lease under which {self.WHAT} {shown_name(self._ref.name)} was held is lost"
+                    f"the lease under which {self.WHAT} {format_name(self._ref.name)} was held is lost"
                 )
         finally:
-            self._waits = False
+            self._waits_on_release = False
 
     async def _release_after_success(self) -> None:
         await self.leave()
 
     async def _send_release(self) -> Answer:
-        if self._waits:  # Without ``carry_on``, a call that is cancelled early would not leave.
+        if self._waits_on_release:  # Without ``carry_on``, a call that is cancelled early would not leave.
             return await self._port.command(self._ref, Op.LEAVE, [self.token], deferred=True, carry_on=True)
         return await self._port.command(self._ref, Op.QUIT, [self.token], carry_on=True)
 
@@ -157,22 +157,22 @@ class Barrier(Handle):
     @single_request(READ)
     async def parties(self, *, read: ReadLevel | None = None) -> int | None:
         """Returns how many parties the barrier needs, or None if it does not exist."""
-        state = await self._state(read)
+        state = await self._read_state(read)
         return None if state is None else int(state[0])
 
     @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of calls of :meth:`wait` that are currently waiting."""
-        state = await self._state(read)
+        state = await self._read_state(read)
         return 0 if state is None else int(state[1])
 
     @single_request(READ)
     async def broken(self, *, read: ReadLevel | None = None) -> bool:
         """Returns whether the barrier is broken."""
-        state = await self._state(read)
+        state = await self._read_state(read)
         return state is not None and bool(state[2])
 
-    async def _state(self, read: ReadLevel | None) -> tuple[Any, ...] | None:
+    async def _read_state(self, read: ReadLevel | None) -> tuple[Any, ...] | None:
         answer = await self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
         return None if answer is None else STATE.unpack(answer.result)
 

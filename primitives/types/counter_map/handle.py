@@ -7,18 +7,24 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.gathering import check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, partitioning
+from quorate.primitives.handles.gathering import check_fits_in_step
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    ReadLevel,
+    check_int64,
+    choose_partitioning,
+)
 from quorate.primitives.handles.many import (
-    Merge,
-    Walk,
-    by_partition,
-    everywhere,
+    MergedScan,
+    PartitionScan,
+    call_all_partitions,
+    call_key_partitions,
+    check_collection,
+    count_fitting_keys,
     fetch_many,
-    former_values,
-    head,
+    fetch_previous_values,
     query_all,
-    several,
 )
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.watch import EventShape
@@ -31,11 +37,11 @@ from quorate.primitives.wire.limits import INT_MIN
 from quorate.primitives.wire.records import U32, U64
 
 
-def _row(key: bytes, row: bytes) -> tuple[Any, int]:
+def _decode_row(key: bytes, row: bytes) -> tuple[Any, int]:
     return read_value(row[HEADER.size :]), int(HEADER.unpack_from(row)[0])
 
 
-def _ranked(rank: bytes, _: bytes) -> tuple[Key, int]:
+def _decode_rank(rank: bytes, _: bytes) -> tuple[Key, int]:
     return read_key(rank[U64.size :]), int(U64.unpack_from(rank)[0]) + INT_MIN
 
 
@@ -82,7 +88,7 @@ class CounterMap(KeyedHandle):
 
     TYPE = CounterMapMachine.TYPE
     NAME = CounterMapMachine.NAME
-    EVENTS = EventShape(value=read_value, key=read_key, page=QueryOp.PAGE, row=_row)
+    EVENTS = EventShape(value=read_value, key=read_key, page=QueryOp.PAGE, row=_decode_row)
 
     __slots__ = ()
 
@@ -96,51 +102,55 @@ class CounterMap(KeyedHandle):
         pinned: bool = False,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        created, config = partitioning(partitions, pinned, self.PARTITIONS)
-        super().__init__(port, namespace, name, partitions=created, config=config, read=read)
+        partition_count, config = choose_partitioning(partitions, pinned, self.PARTITIONS)
+        super().__init__(port, namespace, name, partitions=partition_count, config=config, read=read)
 
     @single_request(READ)
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> int:
         """Returns the number of ``key``; 0 if it has no entry."""
-        return await self._look(key, read) or 0
+        return await self._read_number(key, read) or 0
 
     @single_request(READ)
     async def contains(self, key: Key, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has an entry, whose number may be 0."""
-        return await self._look(key, read) is not None
+        return await self._read_number(key, read) is not None
 
-    async def _look(self, key: Key, read: ReadLevel | None) -> int | None:
-        data = encode_key(key)
-        answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
+    async def _read_number(self, key: Key, read: ReadLevel | None) -> int | None:
+        encoded_key = encode_key(key)
+        answer = await self._port.query(
+            self._ref, QueryOp.GET, [encoded_key], key=encoded_key, read=read or self._read
+        )
         return None if answer is None or answer.code != Code.OK else int(NUMBER.unpack(answer.result)[0])
 
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, int]:
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
         partition is read atomically."""
-        names = list(dict.fromkeys(several(keys, "get_many", "keys")))
-        encoded = [encode_key(name) for name in names]
-        numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
-        for at, value in (await former_values(self._port, encoded)).items():
-            numbers[at] = None if value is None else NUMBER.pack(read_value(value))
+        unique_keys = list(dict.fromkeys(check_collection(keys, "get_many", "keys")))
+        encoded_keys = [encode_key(name) for name in unique_keys]
+        numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded_keys, read or self._read)
+        for index, value in (await fetch_previous_values(self._port, encoded_keys)).items():
+            numbers[index] = None if value is None else NUMBER.pack(read_value(value))
         return {
             name: int(NUMBER.unpack(number)[0])
-            for name, number in zip(names, numbers, strict=True)
+            for name, number in zip(unique_keys, numbers, strict=True)
             if number is not None
         }
 
     @single_request(WRITE)
     async def set(self, key: Key, n: int) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
-        data = encode_key(key)
-        args = [data, check_int64(n, "n")]
-        return (await self._port.command(self._ref, Op.SET, args, key=data)).revision
+        encoded_key = encode_key(key)
+        args = [encoded_key, check_int64(n, "n")]
+        return (await self._port.command(self._ref, Op.SET, args, key=encoded_key)).revision
 
     @single_request(WRITE)
     async def add(self, key: Key, n: int) -> int:
         """Adds ``n``, which may be negative, to the number of ``key`` and returns the sum. Raises
         OverflowRefused if it would not fit into 64 bits; the number is then unchanged."""
-        data = encode_key(key)
-        answer = await self._port.command(self._ref, Op.ADD, [data, check_int64(n, "n")], key=data)
+        encoded_key = encode_key(key)
+        answer = await self._port.command(
+            self._ref, Op.ADD, [encoded_key, check_int64(n, "n")], key=encoded_key
+        )
         return int(NUMBER.unpack(answer.result)[0])
 
     @single_request(WRITE)
@@ -161,9 +171,11 @@ class CounterMap(KeyedHandle):
     async def compare_and_set(self, key: Key, old: int, new: int) -> bool:
         """Sets the number of ``key`` to ``new`` if it is ``old``. Returns whether it did. A missing entry
         counts as 0."""
-        data = encode_key(key)
-        args = [data, check_int64(old, "old"), check_int64(new, "new")]
-        return (await self._port.command(self._ref, Op.COMPARE_AND_SET, args, key=data)).code == Code.OK
+        encoded_key = encode_key(key)
+        args = [encoded_key, check_int64(old, "old"), check_int64(new, "new")]
+        return (
+            await self._port.command(self._ref, Op.COMPARE_AND_SET, args, key=encoded_key)
+        ).code == Code.OK
 
     async def add_many(self, counts: Mapping[Any, int] | Iterable[Key]) -> None:
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
@@ -173,20 +185,20 @@ class CounterMap(KeyedHandle):
         :meth:`add`. If the call fails, some commands may have taken effect."""
         if not isinstance(counts, Mapping):
             counts = Tally(counts)
-        encoded = [encode_key(key) for key in counts]
+        encoded_keys = [encode_key(key) for key in counts]
         numbers = [check_int64(n, f"the number of {key!r}") for key, n in counts.items()]
 
         async def send(partition: int, positions: list[int]) -> None:
             start = 0
             while start < len(positions):
                 page = positions[start : start + MANY_MAX]
-                page = page[: head(encoded[at] for at in page)]
-                check_whole(self._port, len(page), len(positions))
-                args = [part for at in page for part in (encoded[at], numbers[at])]
+                page = page[: count_fitting_keys(encoded_keys[index] for index in page)]
+                check_fits_in_step(self._port, len(page), len(positions))
+                args = [part for index in page for part in (encoded_keys[index], numbers[index])]
                 await self._port.command(self._ref, Op.ADD_MANY, args, partition=partition)
                 start += len(page)
 
-        await by_partition(self._port, self._ref, encoded, send, create=True)
+        await call_key_partitions(self._port, self._ref, encoded_keys, send, create=True)
 
     @single_request(WRITE)
     async def discard(self, key: Key, n: int = 1) -> int:
@@ -195,15 +207,15 @@ class CounterMap(KeyedHandle):
         was not above 0."""
         if check_int64(n, "n") < 1:
             raise ValueError(f"n is from 1, not {n}")
-        data = encode_key(key)
-        answer = await self._port.command(self._ref, Op.DISCARD, [data, n], key=data)
+        encoded_key = encode_key(key)
+        answer = await self._port.command(self._ref, Op.DISCARD, [encoded_key, n], key=encoded_key)
         return int(NUMBER.unpack(answer.result)[0])
 
     @single_request(WRITE)
     async def remove(self, key: Key) -> int | None:
         """Removes the entry and returns its number, or None if there was no entry."""
-        data = encode_key(key)
-        answer = await self._port.command(self._ref, Op.REMOVE, [data], key=data)
+        encoded_key = encode_key(key)
+        answer = await self._port.command(self._ref, Op.REMOVE, [encoded_key], key=encoded_key)
         return int(NUMBER.unpack(answer.result)[0]) if answer.code == Code.OK else None
 
     async def remove_zeros(self) -> int:
@@ -219,7 +231,7 @@ class CounterMap(KeyedHandle):
                 if count < MANY_MAX:
                     return removed
 
-        return sum(await everywhere(self._port, self._ref, sweep))
+        return sum(await call_all_partitions(self._port, self._ref, sweep))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
@@ -231,24 +243,26 @@ class CounterMap(KeyedHandle):
         return await self._sum(QueryOp.TOTAL, read)
 
     async def _sum(self, op: int, read: ReadLevel | None) -> int:
-        found = await query_all(self._port, self._ref, op, read or self._read)
-        return sum([int.from_bytes(result, "big", signed=True) for result in found])
+        results = await query_all(self._port, self._ref, op, read or self._read)
+        return sum([int.from_bytes(result, "big", signed=True) for result in results])
 
     async def clear(self) -> None:
         """Removes all entries. The partitions are cleared separately, not atomically."""
-        await everywhere(
-            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
+        await call_all_partitions(
+            self._port,
+            self._ref,
+            lambda partition: self._port.command(self._ref, Op.CLEAR, [], partition=partition),
         )
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, int]]:
         """Iterates over keys and numbers with ``async for``, in no particular order. Each page of up to 1,000
         entries of one partition is read atomically. An entry that exists throughout comes exactly once;
         one that is added or removed meanwhile may be missing."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.PAGE,
-            lambda key, row: (read_key(key), _row(key, row)[0]),
+            lambda key, row: (read_key(key), _decode_row(key, row)[0]),
             values=True,
             read=read or self._read,
         )
@@ -261,24 +275,24 @@ class CounterMap(KeyedHandle):
 
         Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
         all."""
-        return self._ranks(limit, read, descending=True)
+        return self._iterate_by_number(limit, read, descending=True)
 
     def least_common(
         self, limit: int | None = None, *, read: ReadLevel | None = None
     ) -> AsyncIterator[tuple[Key, int]]:
         """Like :meth:`most_common`, with the lowest number first."""
-        return self._ranks(limit, read, descending=False)
+        return self._iterate_by_number(limit, read, descending=False)
 
-    def _ranks(
+    def _iterate_by_number(
         self, limit: int | None, read: ReadLevel | None, *, descending: bool
-    ) -> Merge[tuple[Key, int]]:
+    ) -> MergedScan[tuple[Key, int]]:
         if limit is not None and check_int64(limit, "limit") < 0:
             raise ValueError(f"limit is not negative, as {limit} is")
-        return Merge(
+        return MergedScan(
             self._port,
             self._ref,
             QueryOp.RANKS,
-            _ranked,
+            _decode_rank,
             descending=descending,
             read=read or self._read,
             most=limit,

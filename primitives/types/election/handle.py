@@ -12,19 +12,19 @@ from typing import Any, Final, Generic, Self
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
-from quorate.primitives.handles.blocks import Background
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.blocks import BackgroundTask
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
     ClientPort,
+    InterruptProtected,
     Lease,
     ReadLevel,
-    Taking,
     check_revision,
 )
 from quorate.primitives.handles.holding import Fence
-from quorate.primitives.handles.lasting import Resumable
-from quorate.primitives.handles.many import Query, with_all_pages
+from quorate.primitives.handles.lasting import ResumableGenerator
+from quorate.primitives.handles.many import Query, read_with_all_pages
 from quorate.primitives.handles.marks import READ, WAIT, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
@@ -45,7 +45,7 @@ from quorate.primitives.types.election.machine import (
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 
 class Deposed(QuorateError):
@@ -80,17 +80,17 @@ class Leadership(Generic[V]):
     """The waiting candidates in their order. Only :meth:`Election.leadership` fills it."""
 
 
-_NOBODY: Final[Leadership] = Leadership(None, 0)
+_NO_LEADER: Final[Leadership] = Leadership(None, 0)
 
 
-def _leadership(codec: Codec, value: bytes) -> Leadership:
-    term, session, number = LED_HEAD.unpack_from(value)
-    return Leadership(Candidate(number, session, codec.read(value[LED_HEAD.size :])), term)
+def _decode_leadership(codec: Codec, value: bytes) -> Leadership:
+    term, session, candidate_id = LED_HEAD.unpack_from(value)
+    return Leadership(Candidate(candidate_id, session, codec.read(value[LED_HEAD.size :])), term)
 
 
-def _stood(codec: Codec, content: bytes) -> Candidate:
-    session, number = CANDIDATE.unpack_from(content)
-    return Candidate(number, session, codec.read(content[CANDIDATE.size :]))
+def _decode_candidate(codec: Codec, content: bytes) -> Candidate:
+    session, candidate_id = CANDIDATE.unpack_from(content)
+    return Candidate(candidate_id, session, codec.read(content[CANDIDATE.size :]))
 
 
 class Term(Fence):
@@ -103,11 +103,11 @@ class Term(Fence):
 
     WHAT = "the leadership of"
 
-    __slots__ = ("_attending", "id")
+    __slots__ = ("_depose_watcher", "id")
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: int) -> None:
         super().__init__(port, ref, token, lease)
-        self._attending: Final = Background(self._attend)
+        self._depose_watcher: Final = BackgroundTask(self._watch_for_deposal)
         self.id: Final = id
         """The id of the candidacy; see :class:`Candidate`."""
 
@@ -130,7 +130,7 @@ class Term(Fence):
     async def __aenter__(self) -> Self:
         """Starts to guard the block. Returns itself."""
         await super().__aenter__()
-        self._attending.start()
+        self._depose_watcher.start()
         return self
 
     async def __aexit__(
@@ -141,12 +141,12 @@ class Term(Fence):
         try:
             return await super().__aexit__(kind, error, trace)
         finally:
-            await self._attending.stop()
+            await self._depose_watcher.stop()
 
-    def _deleted(self) -> QuorateError:
-        return Deposed(f"the leadership of {shown_name(self._ref.name)} is over: the election was deleted")
+    def _deletion_error(self) -> QuorateError:
+        return Deposed(f"the leadership of {format_name(self._ref.name)} is over: the election was deleted")
 
-    async def _attend(self) -> None:
+    async def _watch_for_deposal(self) -> None:
         """Cancels the block if another client ends the term."""
         try:
             await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
@@ -156,11 +156,11 @@ class Term(Fence):
             self._cancel_block(error)
         else:
             if not self._released:
-                text = f"the leadership of {shown_name(self._ref.name)} was ended by another client"
+                text = f"the leadership of {format_name(self._ref.name)} was ended by another client"
                 self._cancel_block(Deposed(text))
 
 
-class _Campaign(Taking):
+class _Campaign(InterruptProtected):
     """The context manager that ``campaign`` returns. It waits until this client leads, and holds the term for
     the ``async with`` block."""
 
@@ -187,8 +187,8 @@ class _Campaign(Taking):
         return await self._term.__aexit__(kind, error, trace)
 
 
-def _events(codec: Codec) -> EventShape:
-    return EventShape(value=partial(_leadership, codec), kinds={LED: "led", VACANT: "vacant"})
+def _build_event_shape(codec: Codec) -> EventShape:
+    return EventShape(value=partial(_decode_leadership, codec), kinds={LED: "led", VACANT: "vacant"})
 
 
 class Election(WatchedHandle, Generic[V]):
@@ -228,8 +228,8 @@ class Election(WatchedHandle, Generic[V]):
 
     TYPE = ElectionMachine.TYPE
     NAME = ElectionMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _build_event_shape(PLAIN)
+    _shape = staticmethod(_build_event_shape)
 
     __slots__ = ("_terms",)
 
@@ -266,8 +266,8 @@ class Election(WatchedHandle, Generic[V]):
         answer = await self._port.command(self._ref, Op.CAMPAIGN, [], data, deferred=True)
         if answer.code != Code.OK:
             raise Deposed(f"the candidate was evicted from {self.name!r}")
-        number, id = CANDIDATE.unpack(answer.result)
-        term = Term(self._port, self._ref, number, self._port.lease(self._ref), id)
+        token, id = CANDIDATE.unpack(answer.result)
+        term = Term(self._port, self._ref, token, self._port.lease(self._ref), id)
         self._terms[:] = [other for other in self._terms if other.remaining() > 0]
         self._terms.append(term)
         return term
@@ -275,20 +275,24 @@ class Election(WatchedHandle, Generic[V]):
     async def resign(self) -> bool:
         """Ends every term won through this handle, and returns whether there was one. Their ``async with``
         blocks keep running."""
-        not_in_transactions(self._port, "it may end several terms: use resign() of the term")
+        refuse_in_transaction(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
     @single_request(READ)
     async def leader(self, *, read: ReadLevel | None = None) -> Leadership[V] | None:
         """Returns the leader and its term, or None if there is no leader."""
         answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _leadership(self._codec, answer.result)
+        return (
+            None
+            if answer is None or answer.code != Code.OK
+            else _decode_leadership(self._codec, answer.result)
+        )
 
     async def leadership(self, *, read: ReadLevel | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
         candidates and 256 KiB, each atomically."""
         query = partial(self._port.query, self._ref, read=read or self._read)
-        return await with_all_pages(self._port, self._read_leadership, query)
+        return await read_with_all_pages(self._port, self._read_leadership, query)
 
     async def _read_leadership(self, query: Query) -> Leadership:
         candidates: list[Candidate] = []
@@ -296,14 +300,18 @@ class Election(WatchedHandle, Generic[V]):
         while True:
             answer = await query(QueryOp.LEADERSHIP, [after], b"")
             if answer is None:
-                return _NOBODY
+                return _NO_LEADER
             (length,) = LENGTH.unpack_from(answer.result)
-            page_at = LENGTH.size + length
-            rows, more = decode_page(answer.result[page_at:])
-            candidates += [_stood(self._codec, content) for _, content in rows]
-            if not more:
-                found = _leadership(self._codec, answer.result[LENGTH.size : page_at]) if length else _NOBODY
-                return Leadership(found.leader, found.term, tuple(candidates))
+            page_offset = LENGTH.size + length
+            rows, has_more = decode_page(answer.result[page_offset:])
+            candidates += [_decode_candidate(self._codec, content) for _, content in rows]
+            if not has_more:
+                leadership = (
+                    _decode_leadership(self._codec, answer.result[LENGTH.size : page_offset])
+                    if length
+                    else _NO_LEADER
+                )
+                return Leadership(leadership.leader, leadership.term, tuple(candidates))
             after = rows[-1][0]
 
     def observe(self) -> AsyncGenerator[Leadership[V], None]:
@@ -311,27 +319,27 @@ class Election(WatchedHandle, Generic[V]):
         while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises
         what watches do."""
         position: Position | None = None
-        last: Leadership[V] | None = None
-        known = 0
+        last_yielded: Leadership[V] | None = None
+        known_revision = 0
 
         async def follow() -> AsyncGenerator[Leadership[V], None]:
-            nonlocal position, last, known
+            nonlocal position, last_yielded, known_revision
             async with self.watch(position=position) as events:
                 if position is None:
                     answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
-                    position, known = events.position, 0 if answer is None else answer.revision
+                    position, known_revision = events.position, 0 if answer is None else answer.revision
                     if answer is None or answer.code != Code.OK:
-                        first = _NOBODY
+                        initial = _NO_LEADER
                     else:
-                        first = _leadership(self._codec, answer.result)
-                    if first != last:
-                        yield (last := first)
+                        initial = _decode_leadership(self._codec, answer.result)
+                    if initial != last_yielded:
+                        yield (last_yielded := initial)
                 async for event in events:
                     position = events.position
-                    if event.revision > known:
-                        yield (last := event.value if event.kind == "led" else _NOBODY)
+                    if event.revision > known_revision:
+                        yield (last_yielded := event.value if event.kind == "led" else _NO_LEADER)
 
-        return Resumable(follow)
+        return ResumableGenerator(follow)
 
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES
@@ -344,23 +352,25 @@ class Election(WatchedHandle, Generic[V]):
     async def anoint(self, candidate: Candidate | int) -> bool:
         """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
         has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do."""
-        return await self._arrange(Op.ANOINT, candidate)
+        return await self._send_for_candidate(Op.ANOINT, candidate)
 
     async def promote(self, candidate: Candidate | int) -> bool:
         """Makes a candidate the next to lead."""
-        return await self._arrange(Op.PROMOTE, candidate)
+        return await self._send_for_candidate(Op.PROMOTE, candidate)
 
     async def demote(self, candidate: Candidate | int) -> bool:
         """Makes a candidate the last to lead. If it leads, it is deposed."""
-        return await self._arrange(Op.DEMOTE, candidate)
+        return await self._send_for_candidate(Op.DEMOTE, candidate)
 
     async def evict(self, candidate: Candidate | int) -> bool:
         """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
-        return await self._arrange(Op.EVICT, candidate)
+        return await self._send_for_candidate(Op.EVICT, candidate)
 
-    async def _arrange(self, op: int, candidate: Candidate | int) -> bool:
-        number = check_revision(candidate.id if isinstance(candidate, Candidate) else candidate, "candidate")
-        return (await self._port.command(self._ref, op, [number])).code == Code.OK
+    async def _send_for_candidate(self, op: int, candidate: Candidate | int) -> bool:
+        candidate_id = check_revision(
+            candidate.id if isinstance(candidate, Candidate) else candidate, "candidate"
+        )
+        return (await self._port.command(self._ref, op, [candidate_id])).code == Code.OK
 
 
 def encode_data(codec: Codec, data: Any) -> bytes:

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
-from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
@@ -62,7 +62,7 @@ _LEADER: Final = b"l"
 event."""
 _IDS: Final = 1
 """The table that maps a candidate's id to its rank in the queue of candidates."""
-_LINE: Final = Line(2)
+_CANDIDATES: Final = WaitQueue(2)
 """The queue of waiting candidates, ordered by rank, with their ids and data."""
 
 _RANK_MIDDLE: Final = 1 << 63
@@ -99,7 +99,7 @@ class _State(NamedTuple):
     attends: bytes = b""
 
 
-def _state(view: View) -> _State:
+def _load_state(view: View) -> _State:
     row = view.view(_STATE_TABLE).get(b"")
     if row is None:
         return _State()
@@ -110,27 +110,28 @@ def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state[:-1]) + state.attends)
 
 
-def _leads(view: View, state: _State) -> bool:
-    return state.session != 0 and view.alive(state.session)
+def _has_leader(view: View, state: _State) -> bool:
+    return state.session != 0 and view.is_alive(state.session)
 
 
-def _leave(ctx: Context, entry: LineEntry) -> None:
+def _remove_candidate(ctx: Context, entry: WaitQueueEntry) -> None:
     """Removes a candidate from the queue and from the index of ids."""
-    _LINE.remove(ctx, entry)
+    _CANDIDATES.remove(ctx, entry)
     ctx.table(_IDS).delete(entry.load[: U64.size])
 
 
-def _install(ctx: Context, state: _State, session: int, load: bytes) -> bytes:
-    """Makes a candidate the leader; ``load`` has its id and data. Returns the answer to its CAMPAIGN."""
+def _install_leader(ctx: Context, state: _State, session: int, id_and_data: bytes) -> bytes:
+    """Makes a candidate the leader; ``id_and_data`` has its id and data. Returns the answer to its
+    CAMPAIGN."""
     term = ctx.revision
     if term <= state.term:
         raise InvariantViolation(f"an election's term {term} after {state.term}")
-    (number,) = U64.unpack_from(load)
-    value = U64.pack(term) + U64.pack(session) + load
+    (candidate_id,) = U64.unpack_from(id_and_data)
+    value = U64.pack(term) + U64.pack(session) + id_and_data
     ctx.table(_STATE_TABLE).put(_LEADER, value)
-    _save(ctx, state._replace(session=session, term=term, id=number, attends=b""))
+    _save(ctx, state._replace(session=session, term=term, id=candidate_id, attends=b""))
     ctx.emit(LED, b"", value)
-    return U64.pack(term) + load[: U64.size]
+    return U64.pack(term) + id_and_data[: U64.size]
 
 
 def _depose(ctx: Context, state: _State) -> _State:
@@ -144,17 +145,17 @@ def _depose(ctx: Context, state: _State) -> _State:
 def _elect(ctx: Context, state: _State) -> None:
     """Makes the first candidate with a living session the leader, or arms a timer to continue the search.
     Emits ``VACANT`` if there is none."""
-    if not ctx.use():
+    if not ctx.begin_holder_change():
         _save(ctx, state._replace(session=0, attends=b""))
         return
     for _ in range(min(SLICE_WAITERS, state.waiting)):
-        entry = _LINE.first(ctx, U64.pack(state.low))
+        entry = _CANDIDATES.first(ctx, U64.pack(state.low))
         if entry is None:
             raise InvariantViolation(f"an election lacks {state.waiting} candidates that it counts")
-        _leave(ctx, entry)
+        _remove_candidate(ctx, entry)
         state = state._replace(low=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
-        if ctx.alive(entry.session):
-            ctx.answer(entry.waiter, (Code.OK, _install(ctx, state, entry.session, entry.load)))
+        if ctx.is_alive(entry.session):
+            ctx.answer(entry.waiter, (Code.OK, _install_leader(ctx, state, entry.session, entry.load)))
             return
     _save(ctx, state._replace(session=0, attends=b""))
     if state.waiting:
@@ -169,17 +170,17 @@ def _campaign(ctx: Context, body: bytes) -> Result:
         return BAD_VALUE
     if len(body) > DATA_BYTES_MAX:
         return TOO_LARGE
-    state = _state(ctx)
-    load = U64.pack(ctx.revision) + body
+    state = _load_state(ctx)
+    id_and_data = U64.pack(ctx.revision) + body
     # While candidates wait, a newcomer must not overtake them, even if there is no leader for a moment.
-    if not state.waiting and not _leads(ctx, state) and ctx.use():
+    if not state.waiting and not _has_leader(ctx, state) and ctx.begin_holder_change():
         ctx.hold()
-        return Code.OK, _install(ctx, state, ctx.session, load)
+        return Code.OK, _install_leader(ctx, state, ctx.session, id_and_data)
     if state.waiting >= WAITERS_MAX:
         return _OVERLOADED
     rank = U64.pack(state.high + 1)
-    _LINE.join(ctx, rank, load)
-    ctx.table(_IDS).put(load[: U64.size], rank)
+    _CANDIDATES.join(ctx, rank, id_and_data)
+    ctx.table(_IDS).put(id_and_data[: U64.size], rank)
     _save(ctx, state._replace(high=state.high + 1, waiting=state.waiting + 1))
     return PENDING
 
@@ -192,13 +193,13 @@ def _resign(ctx: Context, state: _State, session: int, term: int) -> Result:
 
 
 def _check(ctx: Context, term: int) -> Result:
-    state = _state(ctx)
+    state = _load_state(ctx)
     return OK if state.session == ctx.session and state.term == term else CONDITION
 
 
 def _attend(ctx: Context, term: int) -> Result:
-    state = _state(ctx)
-    if state.session != ctx.session or state.term != term or not ctx.use():
+    state = _load_state(ctx)
+    if state.session != ctx.session or state.term != term or not ctx.begin_holder_change():
         return OK
     if state.attends:
         return BAD_ARGS
@@ -206,66 +207,66 @@ def _attend(ctx: Context, term: int) -> Result:
     return PENDING
 
 
-def _candidate(ctx: Context, number: int) -> LineEntry | None:
+def _find_candidate(ctx: Context, candidate_id: int) -> WaitQueueEntry | None:
     """Returns the candidate with that id, if its session is alive."""
-    rank = ctx.table(_IDS).get(U64.pack(number))
-    entry = None if rank is None else _LINE.at(ctx, rank)
-    return entry if entry is not None and ctx.alive(entry.session) else None
+    rank = ctx.table(_IDS).get(U64.pack(candidate_id))
+    entry = None if rank is None else _CANDIDATES.get_at(ctx, rank)
+    return entry if entry is not None and ctx.is_alive(entry.session) else None
 
 
-def _anoint(ctx: Context, state: _State, number: int) -> Result:
-    if _leads(ctx, state) and state.id == number:
+def _anoint(ctx: Context, state: _State, candidate_id: int) -> Result:
+    if _has_leader(ctx, state) and state.id == candidate_id:
         return OK
-    entry = _candidate(ctx, number)
-    if entry is None or not ctx.use():
+    entry = _find_candidate(ctx, candidate_id)
+    if entry is None or not ctx.begin_holder_change():
         return CONDITION
     if state.session:
         state = _depose(ctx, state)
-    _leave(ctx, entry)
+    _remove_candidate(ctx, entry)
     state = state._replace(waiting=state.waiting - 1)
-    ctx.answer(entry.waiter, (Code.OK, _install(ctx, state, entry.session, entry.load)))
+    ctx.answer(entry.waiter, (Code.OK, _install_leader(ctx, state, entry.session, entry.load)))
     return OK
 
 
-def _promote(ctx: Context, state: _State, number: int) -> Result:
-    if _leads(ctx, state) and state.id == number:
+def _promote(ctx: Context, state: _State, candidate_id: int) -> Result:
+    if _has_leader(ctx, state) and state.id == candidate_id:
         return OK
-    entry = _candidate(ctx, number)
+    entry = _find_candidate(ctx, candidate_id)
     if entry is None:
         return CONDITION
-    _LINE.move(ctx, entry, U64.pack(state.low))
-    ctx.table(_IDS).put(U64.pack(number), U64.pack(state.low))
+    _CANDIDATES.move(ctx, entry, U64.pack(state.low))
+    ctx.table(_IDS).put(U64.pack(candidate_id), U64.pack(state.low))
     _save(ctx, state._replace(low=state.low - 1))
     return OK
 
 
-def _demote(ctx: Context, state: _State, number: int) -> Result:
-    if _leads(ctx, state) and state.id == number:
+def _demote(ctx: Context, state: _State, candidate_id: int) -> Result:
+    if _has_leader(ctx, state) and state.id == candidate_id:
         return _resign(ctx, state, state.session, state.term)
-    entry = _candidate(ctx, number)
+    entry = _find_candidate(ctx, candidate_id)
     if entry is None:
         return CONDITION
     rank = U64.pack(state.high + 1)
-    _LINE.move(ctx, entry, rank)
-    ctx.table(_IDS).put(U64.pack(number), rank)
+    _CANDIDATES.move(ctx, entry, rank)
+    ctx.table(_IDS).put(U64.pack(candidate_id), rank)
     _save(ctx, state._replace(high=state.high + 1))
     return OK
 
 
-def _evict(ctx: Context, state: _State, number: int) -> Result:
-    if _leads(ctx, state) and state.id == number:
+def _evict(ctx: Context, state: _State, candidate_id: int) -> Result:
+    if _has_leader(ctx, state) and state.id == candidate_id:
         return _resign(ctx, state, state.session, state.term)
-    entry = _candidate(ctx, number)
+    entry = _find_candidate(ctx, candidate_id)
     if entry is None:
         return CONDITION
-    _leave(ctx, entry)
+    _remove_candidate(ctx, entry)
     ctx.unhold(entry.session)
     ctx.answer(entry.waiter, CONDITION)
     _save(ctx, state._replace(waiting=state.waiting - 1))
     return OK
 
 
-_ARRANGEMENTS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
+_CANDIDATE_COMMANDS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
     Op.ANOINT: _anoint,
     Op.PROMOTE: _promote,
     Op.DEMOTE: _demote,
@@ -369,81 +370,81 @@ class ElectionMachine(Machine):
         if not operation.permits(args, body):
             return BAD_ARGS
         if op == Op.RESIGN:
-            return _resign(ctx, _state(ctx), ctx.session, args[0])
+            return _resign(ctx, _load_state(ctx), ctx.session, args[0])
         if op == Op.ATTEND:
             return _attend(ctx, args[0])
         if op == Op.CHECK:
             return _check(ctx, args[0])
-        return _ARRANGEMENTS[op](ctx, _state(ctx), args[0])
+        return _CANDIDATE_COMMANDS[op](ctx, _load_state(ctx), args[0])
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""
-        state = _state(view)
-        leader = view.view(_STATE_TABLE).get(_LEADER) if _leads(view, state) else None
+        state = _load_state(view)
+        leader = view.view(_STATE_TABLE).get(_LEADER) if _has_leader(view, state) else None
         if op == QueryOp.LEADER and not args and not body:
             return CONDITION if leader is None else (Code.OK, leader)
         if op != QueryOp.LEADERSHIP:
             return _BAD_OP
         if body or len(args) != 1 or type(args[0]) is not bytes or len(args[0]) not in (0, U64.size):
             return BAD_ARGS
-        shown = leader or b""
+        leader_row = leader or b""
         candidates = (
             (entry.place, entry.waiter[: U64.size] + entry.load)
-            for entry in _LINE.behind(view, args[0])
-            if view.alive(entry.session)
+            for entry in _CANDIDATES.scan_after(view, args[0])
+            if view.is_alive(entry.session)
         )
         page = encode_page(candidates, PAGE_ROWS_MAX, PAGE_BYTES_MAX)
-        return Code.OK, LENGTH.pack(len(shown)) + shown + page
+        return Code.OK, LENGTH.pack(len(leader_row)) + leader_row + page
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Returns whether a command would have to wait. ATTEND always does, and CAMPAIGN does if there is a
         leader or a candidate."""
         return op != Op.CAMPAIGN or next(self.claims(view), None) is not None
 
-    def keeper(self, view: View) -> int | None:
+    def find_blocking_holder(self, view: View) -> int | None:
         """Returns the leader's session, for which a deletion must wait, or None if there is no leader."""
-        return _state(view).session or None
+        return _load_state(view).session or None
 
-    def is_awaited(self, view: View) -> bool:
+    def has_waiters(self, view: View) -> bool:
         """Returns whether any candidate is waiting."""
-        return _state(view).waiting > 0
+        return _load_state(view).waiting > 0
 
-    def draining(self, ctx: Context) -> None:
+    def on_drain_started(self, ctx: Context) -> None:
         """Notifies the leader that its term is over, because the election is being deleted. The next term
         begins only after that leader has resigned."""
-        state = _state(ctx)
+        state = _load_state(ctx)
         if state.attends:
             ctx.answer(state.attends, OK)
             _save(ctx, state._replace(attends=b""))
 
     def claims(self, view: View) -> Iterator[Claim]:
         """Yields the leader's claim, and then those of the waiting candidates by rank."""
-        state = _state(view)
-        if _leads(view, state):
+        state = _load_state(view)
+        if _has_leader(view, state):
             yield Claim(state.session, False, "", b"", state.term)
-        for entry in _LINE.behind(view, b""):
-            if view.alive(entry.session):
+        for entry in _CANDIDATES.scan_after(view, b""):
+            if view.is_alive(entry.session):
                 yield Claim(entry.session, True, "", b"", entry.sequence)
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Continues to search for a candidate with a living session."""
-        state = _state(ctx)
-        if not _leads(ctx, state):
+        state = _load_state(ctx)
+        if not _has_leader(ctx, state):
             _elect(ctx, state)
 
     def list_grants(self, view: View, session: int) -> list[Release]:
         """Returns the session's term as a grant if the session leads, and otherwise an empty list."""
-        state = _state(view)
+        state = _load_state(view)
         return [Release(Op.RESIGN, [state.term])] if state.session == session else []
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Ends an ended session's term, then removes a batch of its candidates. Returns True if none is
         left."""
-        state = _state(ctx)
+        state = _load_state(ctx)
         if state.session == session:
             _elect(ctx, state)
-            state = _state(ctx)
-        entries = _LINE.drop(ctx, session)
+            state = _load_state(ctx)
+        entries = _CANDIDATES.drop_session(ctx, session)
         for entry in entries:
             ctx.table(_IDS).delete(entry.load[: U64.size])
         if entries:
@@ -453,7 +454,7 @@ class ElectionMachine(Machine):
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
         """Removes the waiter of a cancelled CAMPAIGN or ATTEND. If the CAMPAIGN has already won, ends its
         term."""
-        state = _state(ctx)
+        state = _load_state(ctx)
         if granted is not None:
             if len(granted) == CANDIDATE.size:
                 _resign(ctx, state, U64.unpack_from(waiter)[0], U64.unpack_from(granted)[0])
@@ -461,7 +462,7 @@ class ElectionMachine(Machine):
         if waiter == state.attends:
             _save(ctx, state._replace(attends=b""))
             return OK
-        entry = _LINE.withdraw(ctx, waiter)
+        entry = _CANDIDATES.withdraw(ctx, waiter)
         if entry is not None:
             ctx.table(_IDS).delete(entry.load[: U64.size])
             _save(ctx, state._replace(waiting=state.waiting - 1))

@@ -16,16 +16,16 @@ from quorate.primitives.types.etcd import machine as etcd_machine
 from quorate.primitives.types.etcd.handle_reading import Query
 from quorate.primitives.types.etcd.wire import encode_keys
 from quorate.primitives.types.kv import machine as kv_machine
-from quorate.primitives.types.kv.machine_leases import WHOLE
+from quorate.primitives.types.kv.machine_leases import ALL_REMOVED
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import U64, Answer
 
 POLL_S: Final = 0.01
 
 
-def is_whole(revoked: Answer) -> bool:
+def is_fully_revoked(revoke_answer: Answer) -> bool:
     """Whether the answer to an etcd key space's REVOKE says that no entry is left."""
-    return revoked.code == Code.OK and revoked.result[U64.size :] == WHOLE
+    return revoke_answer.code == Code.OK and revoke_answer.result[U64.size :] == ALL_REMOVED
 
 
 async def wait_for_kv_lease(query: Query, lease: int) -> None:
@@ -39,7 +39,7 @@ async def wait_for_kv_lease(query: Query, lease: int) -> None:
 async def wait_for_etcd_lease(query: Query, lease: int) -> None:
     """Waits until an ended lease of an etcd key space has no entries, or another lease has its id."""
     while _has_keys(await query(etcd_machine.QueryOp.LEASE_KEYS, [lease, 1], encode_keys(b""))):
-        if await _exists(query, lease):
+        if await _lease_exists(query, lease):
             return
         await anyio.sleep(POLL_S)
 
@@ -51,12 +51,12 @@ async def grant_etcd_lease(
     removed."""
     while True:
         answer = await command(etcd_machine.Op.GRANT, [lease, ttl_s])
-        if answer.code == Code.OK or await _exists(query, lease):
+        if answer.code == Code.OK or await _lease_exists(query, lease):
             return answer
         await anyio.sleep(POLL_S)
 
 
-async def _exists(query: Query, lease: int) -> bool:
+async def _lease_exists(query: Query, lease: int) -> bool:
     answer = await query(etcd_machine.QueryOp.LEASE, [lease], b"")
     return answer is not None and answer.code == Code.OK
 
@@ -64,5 +64,5 @@ async def _exists(query: Query, lease: int) -> bool:
 def _has_keys(page: Answer | None) -> bool:
     if page is None:
         return False
-    rows, more = decode_page(page.result)
-    return more or bool(rows)
+    rows, has_more = decode_page(page.result)
+    return has_more or bool(rows)

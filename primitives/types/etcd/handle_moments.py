@@ -13,12 +13,12 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, OutcomeUnknown, QuorateError
-from quorate.primitives.types.etcd.handle_reading import Pages, Reading, Take
-from quorate.primitives.types.etcd.handle_sending import Sent
+from quorate.primitives.types.etcd.handle_reading import EntriesCallback, PageReader, RangeReader
+from quorate.primitives.types.etcd.handle_sending import TransactionAnswer
 from quorate.primitives.types.etcd.handle_sorting import SortedRange, read_sorted
-from quorate.primitives.types.etcd.machine_entries import entry_passes, is_within
+from quorate.primitives.types.etcd.machine_entries import entry_passes_filters, is_within
 from quorate.primitives.types.etcd.wire import (
-    MANY,
+    TOO_MANY_TO_COUNT,
     EtcdDelete,
     EtcdDeleted,
     EtcdEntry,
@@ -32,157 +32,187 @@ from quorate.primitives.types.etcd.wire import (
 )
 
 
-async def completed(transaction: EtcdTransaction, sent: Sent, reading: Callable[[], Reading]) -> EtcdOutcome:
+async def complete_outcome(
+    transaction: EtcdTransaction, sent: TransactionAnswer, reading: Callable[[], RangeReader]
+) -> EtcdOutcome:
     """Reads the results that the cluster's answer left out, and returns the complete outcome. If that fails
     after the transaction has changed something, it raises OutcomeUnknown, so that the caller does not retry
     it."""
-    if not sent.is_bare and _is_whole(transaction, sent.outcome):
+    if not sent.is_bare and _is_complete(transaction, sent.outcome):
         return sent.outcome
     is_changed = has_changed(sent.outcome)
     try:
-        return await _Moments(reading(), sent, sent.revision - is_changed).outcome(transaction, sent.outcome)
+        return await _StepReplayer(reading(), sent, sent.revision - is_changed).complete_outcome(
+            transaction, sent.outcome
+        )
     except QuorateError as error:
         if not is_changed:
             raise
-        why = "a compaction has removed them" if isinstance(error, Compacted) else error
-        text = f"the transaction took effect at revision {sent.revision}, but its results are lost: {why}"
+        reason = "a compaction has removed them" if isinstance(error, Compacted) else error
+        text = f"the transaction took effect at revision {sent.revision}, but its results are lost: {reason}"
         raise OutcomeUnknown(text) from error
 
 
-async def read_whole(reading: Reading, wanted: SortedRange) -> tuple[int, EtcdPage]:
+async def read_sorted_range(reading: RangeReader, sorted_range: SortedRange) -> tuple[int, EtcdPage]:
     """Reads a sorted range outside a transaction, and returns the current revision and the page. A range that
     fits into one page is returned in key order, for the caller to sort."""
-    pages = Pages(reading, wanted.asked)
+    pages = PageReader(reading, sorted_range.asked)
     page = await pages.next()
-    if not _is_whole(wanted, page):
-        moments = _Moments(reading, Sent(pages.revision, EtcdOutcome(True, ()), False), pages.revision)
-        page = await moments.sorted(wanted)
-    return pages.present, page
+    if not _is_complete(sorted_range, page):
+        replayer = _StepReplayer(
+            reading, TransactionAnswer(pages.revision, EtcdOutcome(True, ()), False), pages.revision
+        )
+        page = await replayer.read_sorted_range(sorted_range)
+    return pages.current_revision, page
 
 
-def _is_whole(step: Any, result: Any) -> bool:
+def _is_complete(step: Any, result: Any) -> bool:
     if isinstance(step, SortedRange):
-        return _is_whole(step.asked, result)
+        return _is_complete(step.asked, result)
     if isinstance(result, EtcdOutcome):
-        return all(map(_is_whole, step.then if result.held else step.otherwise, result.results))
+        return all(map(_is_complete, step.then if result.held else step.otherwise, result.results))
     if isinstance(result, EtcdPage):
         return result.is_counted and (not result.after or 0 < step.limit == len(result.entries))
-    return not isinstance(result, EtcdDeleted) or result.deleted != MANY
+    return not isinstance(result, EtcdDeleted) or result.deleted != TOO_MANY_TO_COUNT
 
 
-class _Moments:
+class _StepReplayer:
     """Reconstructs the result of each step that a transaction ran, by replaying the earlier steps on the
     state before the transaction."""
 
-    __slots__ = ("_before", "_changes", "_is_bare", "_reading", "_revision")
+    __slots__ = ("_changes", "_is_bare", "_reading", "_revision", "_revision_before")
 
-    def __init__(self, reading: Reading, sent: Sent, before: int) -> None:
+    def __init__(self, reading: RangeReader, sent: TransactionAnswer, revision_before: int) -> None:
         self._reading: Final = reading
         self._revision: Final = sent.revision
         self._is_bare: Final = sent.is_bare
-        self._before: Final = before
+        self._revision_before: Final = revision_before
         """The revision before the transaction."""
         self._changes: Final[list[EtcdPut | EtcdDelete]] = []
         """The steps so far that have changed something."""
 
-    async def outcome(self, transaction: EtcdTransaction, told: EtcdOutcome) -> EtcdOutcome:
-        """Fills in the results that are missing from ``told``, the cluster's outcome for a transaction or for
-        a nested transaction."""
-        ran = zip(transaction.then if told.held else transaction.otherwise, told.results, strict=True)
-        return EtcdOutcome(told.held, tuple([await self._result(*one) for one in ran]))
+    async def complete_outcome(
+        self, transaction: EtcdTransaction, partial_outcome: EtcdOutcome
+    ) -> EtcdOutcome:
+        """Fills in the results that are missing from ``partial_outcome``, the cluster's outcome for a
+        transaction or for a nested transaction."""
+        steps_and_results = zip(
+            transaction.then if partial_outcome.held else transaction.otherwise,
+            partial_outcome.results,
+            strict=True,
+        )
+        return EtcdOutcome(
+            partial_outcome.held,
+            tuple([await self._complete_result(*step_and_result) for step_and_result in steps_and_results]),
+        )
 
-    async def _result(self, step: Any, result: Any) -> Any:
+    async def _complete_result(self, step: Any, result: Any) -> Any:
         if isinstance(step, EtcdTransaction):
-            return await self.outcome(step, result)
-        is_whole = not self._is_bare and _is_whole(step, result)
+            return await self.complete_outcome(step, result)
+        is_complete = not self._is_bare and _is_complete(step, result)
         if isinstance(step, EtcdRange):
-            return result if is_whole else await self._read(step)
+            return result if is_complete else await self._read(step)
         if isinstance(step, SortedRange):
-            return result if is_whole else await self.sorted(step)
+            return result if is_complete else await self.read_sorted_range(step)
         wants_previous = step.flags & EtcdFlag.PREVIOUS
         if isinstance(step, EtcdPut):
-            if wants_previous and not is_whole:
+            if wants_previous and not is_complete:
                 result = next(iter((await self._read(EtcdRange(step.key))).entries), None)
         elif not result.deleted:
             return result
-        elif result.deleted == MANY or (wants_previous and not is_whole):
+        elif result.deleted == TOO_MANY_TO_COUNT or (wants_previous and not is_complete):
             flags = 0 if wants_previous else EtcdFlag.COUNT_ONLY
             page = await self._read(EtcdRange(step.key, step.range_end, flags=flags))
             result = EtcdDeleted(page.total, page.entries)
         self._changes.append(step)
         return result
 
-    async def sorted(self, wanted: SortedRange) -> EtcdPage:
+    async def read_sorted_range(self, sorted_range: SortedRange) -> EtcdPage:
         """Reads a sorted range as it is after the steps so far."""
-        return await read_sorted(wanted, self._reading, self._read, self._read)
+        return await read_sorted(sorted_range, self._reading, self._read, self._read)
 
-    async def _read(self, asked: EtcdRange, take: Take | None = None) -> EtcdPage:
+    async def _read(self, request: EtcdRange, take: EntriesCallback | None = None) -> EtcdPage:
         """Reads a range as it is after the steps so far. With ``take``, it passes the entries to that
         function instead, and the returned page is meaningless."""
-        changes = [] if asked.revision else [step for step in self._changes if _touches(step, asked)]
+        changes = [] if request.revision else [step for step in self._changes if _touches(step, request)]
         if not changes:
-            at = asked._replace(revision=asked.revision or self._before)
+            request_at_revision = request._replace(revision=request.revision or self._revision_before)
             if take is None:
-                return (await self._reading.range(at, is_kept=True))[1]
-            await self._reading.scan(at, take)
+                return (await self._reading.range(request_at_revision, is_kept=True))[1]
+            await self._reading.scan(request_at_revision, take)
             return EtcdPage((), 0, False, b"")
-        is_reversed, lists = bool(asked.flags & EtcdFlag.REVERSE), not asked.flags & EtcdFlag.COUNT_ONLY
-        has_values = lists and not asked.flags & EtcdFlag.KEYS_ONLY
+        is_reversed, lists_entries = (
+            bool(request.flags & EtcdFlag.REVERSE),
+            not request.flags & EtcdFlag.COUNT_ONLY,
+        )
+        has_values = lists_entries and not request.flags & EtcdFlag.KEYS_ONLY
         flags = EtcdFlag.UNCOUNTED | is_reversed * EtcdFlag.REVERSE | (not has_values) * EtcdFlag.KEYS_ONLY
-        before = EtcdRange(asked.key, asked.range_end, self._before, 0, flags)
-        pages = Pages(self._reading, before, is_kept=True)
-        new = sorted({step.key for step in changes if isinstance(step, EtcdPut)}, reverse=not is_reversed)
+        request_before = EtcdRange(request.key, request.range_end, self._revision_before, 0, flags)
+        pages = PageReader(self._reading, request_before, is_kept=True)
+        put_keys = sorted(
+            {step.key for step in changes if isinstance(step, EtcdPut)}, reverse=not is_reversed
+        )
         entries: list[EtcdEntry] = []
-        total, listed, has_more = 0, 0, False
+        total, listed_count, has_more = 0, 0, False
         while not pages.is_done:
             page = await pages.next()
-            found: dict[bytes, EtcdEntry | None] = {entry.key: entry for entry in page.entries}
-            last = page.after
-            while new and (pages.is_done or (new[-1] >= last if is_reversed else new[-1] <= last)):
-                found.setdefault(new.pop(), None)
-            there = self._changed(found, changes, has_values=has_values)
-            total += len(there)
-            if not lists or has_more:
+            entry_by_key: dict[bytes, EtcdEntry | None] = {entry.key: entry for entry in page.entries}
+            last_key = page.after
+            while put_keys and (
+                pages.is_done or (put_keys[-1] >= last_key if is_reversed else put_keys[-1] <= last_key)
+            ):
+                entry_by_key.setdefault(put_keys.pop(), None)
+            current_entries = self._replay_changes(entry_by_key, changes, has_values=has_values)
+            total += len(current_entries)
+            if not lists_entries or has_more:
                 continue
-            shown = [entry for entry in (there[::-1] if is_reversed else there) if entry_passes(asked, entry)]
-            if 0 < asked.limit < listed + len(shown):
-                shown, has_more = shown[: asked.limit - listed], True
-            listed += len(shown)
+            matching_entries = [
+                entry
+                for entry in (current_entries[::-1] if is_reversed else current_entries)
+                if entry_passes_filters(request, entry)
+            ]
+            if 0 < request.limit < listed_count + len(matching_entries):
+                matching_entries, has_more = matching_entries[: request.limit - listed_count], True
+            listed_count += len(matching_entries)
             if take is None:
-                self._reading.pile_up(shown)
-                entries += shown
+                self._reading.charge_entries(matching_entries)
+                entries += matching_entries
             else:
-                take(shown)
+                take(matching_entries)
         return EtcdPage(tuple(entries), total, True, entries[-1].key if has_more and entries else b"")
 
-    def _changed(
-        self, found: dict[bytes, EtcdEntry | None], changes: list[EtcdPut | EtcdDelete], *, has_values: bool
+    def _replay_changes(
+        self,
+        entry_by_key: dict[bytes, EtcdEntry | None],
+        changes: list[EtcdPut | EtcdDelete],
+        *,
+        has_values: bool,
     ) -> list[EtcdEntry]:
-        """Replays ``changes`` on the keys in ``found``. Returns the resulting entries in key order."""
-        keys = sorted(found)
+        """Replays ``changes`` on the keys in ``entry_by_key``. Returns the resulting entries in key order."""
+        keys = sorted(entry_by_key)
         for step in changes:
             if isinstance(step, EtcdPut):
-                if step.key in found:
-                    made = _put(step, found[step.key], self._revision)
-                    found[step.key] = made if has_values else made._replace(value=b"")
+                if step.key in entry_by_key:
+                    new_entry = _apply_put(step, entry_by_key[step.key], self._revision)
+                    entry_by_key[step.key] = new_entry if has_values else new_entry._replace(value=b"")
                 continue
-            end = len(keys) if step.range_end == b"\x00" else bisect_left(keys, _end(step))
-            found.update(dict.fromkeys(keys[bisect_left(keys, step.key) : end]))
-        return [entry for key in keys if (entry := found[key]) is not None]
+            end = len(keys) if step.range_end == b"\x00" else bisect_left(keys, _end_key_of(step))
+            entry_by_key.update(dict.fromkeys(keys[bisect_left(keys, step.key) : end]))
+        return [entry for key in keys if (entry := entry_by_key[key]) is not None]
 
 
-def _end(step: EtcdDelete) -> bytes:
+def _end_key_of(step: EtcdDelete) -> bytes:
     return step.range_end or step.key + b"\x00"
 
 
-def _touches(step: EtcdPut | EtcdDelete, asked: EtcdRange) -> bool:
+def _touches(step: EtcdPut | EtcdDelete, request: EtcdRange) -> bool:
     """Returns whether a step may have changed a key of the range."""
-    if is_within(step.key, asked.key, asked.range_end):
+    if is_within(step.key, request.key, request.range_end):
         return True
-    return isinstance(step, EtcdDelete) and is_within(asked.key, step.key, step.range_end)
+    return isinstance(step, EtcdDelete) and is_within(request.key, step.key, step.range_end)
 
 
-def _put(step: EtcdPut, previous: EtcdEntry | None, revision: int) -> EtcdEntry:
+def _apply_put(step: EtcdPut, previous: EtcdEntry | None, revision: int) -> EtcdEntry:
     """Returns the entry that results from a put."""
     if previous is None:
         return EtcdEntry(step.key, step.value, revision, revision, version=1, lease=step.lease)

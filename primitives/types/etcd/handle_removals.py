@@ -23,7 +23,7 @@ class EarlierSteps:
         self._overlapping: list[EtcdRange] = []
         """The earlier removed ranges that overlap the most recently removed range."""
 
-    def change(self, key: bytes, entry: EtcdEntry | None) -> None:
+    def record_change(self, key: bytes, entry: EtcdEntry | None) -> None:
         """Records that a key was put or, if ``entry`` is None, removed."""
         self._keys[key] = entry
 
@@ -37,12 +37,16 @@ class EarlierSteps:
             if is_within(other.key, start, end) or is_within(start, other.key, other.range_end)
         ]
         self._ranges.append(removed)
-        put = [one for one in self._keys.values() if one is not None and is_within(one.key, start, end)]
-        for entry in put:
+        put_entries = [
+            put_entry
+            for put_entry in self._keys.values()
+            if put_entry is not None and is_within(put_entry.key, start, end)
+        ]
+        for entry in put_entries:
             self._keys[entry.key] = None
-        return sorted(put)
+        return sorted(put_entries)
 
-    def has_left(self, key: bytes) -> bool:
+    def is_untouched(self, key: bytes) -> bool:
         """Returns whether an entry of the previous revision was still unchanged when the latest range was
         removed."""
         if key in self._keys:

@@ -13,12 +13,18 @@ from typing import Any, Final, NamedTuple
 
 import anyio
 
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.primitives.errors import CommandRefused, Overloaded, TooLarge, UpgradeNeeded
-from quorate.primitives.types.etcd.handle_reading import Command, Pages, Query, Reading, until_whole
+from quorate.primitives.types.etcd.handle_reading import (
+    Command,
+    PageReader,
+    Query,
+    RangeReader,
+    retry_if_compacted,
+)
 from quorate.primitives.types.etcd.machine import Op, QueryOp
-from quorate.primitives.types.etcd.machine_entries import entry_relates
-from quorate.primitives.types.etcd.machine_verdicts import FAILED, HELD, OUTDATED, to_judge
+from quorate.primitives.types.etcd.machine_entries import entry_satisfies
+from quorate.primitives.types.etcd.machine_verdicts import FAILED, HELD, OUTDATED, list_range_checks
 from quorate.primitives.types.etcd.wire import (
     CLEANING,
     STEPS_MAX,
@@ -41,14 +47,14 @@ WAIT_S: Final = 60.0
 """How long a transaction waits for the rows of earlier removals to be cleaned up."""
 PAUSE_S: Final = 0.01
 PAUSE_S_MAX: Final = 0.25
-PASSING: Final = (CLEANING, OUTDATED)
+TRANSIENT_ERRORS: Final = (CLEANING, OUTDATED)
 """The error texts of temporary refusals, after which the transaction is retried."""
 _RANGES_MAX: Final = 2
 """A read-only transaction with more ranges than this is sent as READ_LARGE, whose lower scan limit cuts the
 ranges short."""
 
 
-class Sent(NamedTuple):
+class TransactionAnswer(NamedTuple):
     """The cluster's decoded answer to a transaction."""
 
     revision: int
@@ -58,99 +64,118 @@ class Sent(NamedTuple):
     entries."""
 
 
-def _steps(transaction: EtcdTransaction) -> list[Any]:
+def _flatten_steps(transaction: EtcdTransaction) -> list[Any]:
     """Returns all steps of both branches, including those of nested transactions."""
     steps = [*transaction.then, *transaction.otherwise]
-    return steps + [inner for step in steps if isinstance(step, EtcdTransaction) for inner in _steps(step)]
+    return steps + [
+        inner for step in steps if isinstance(step, EtcdTransaction) for inner in _flatten_steps(step)
+    ]
 
 
-def _bare(transaction: EtcdTransaction) -> EtcdTransaction:
+def _strip_reads(transaction: EtcdTransaction) -> EtcdTransaction:
     checks, then, otherwise = transaction
-    return EtcdTransaction(checks, tuple(map(_bare_step, then)), tuple(map(_bare_step, otherwise)))
+    return EtcdTransaction(
+        checks, tuple(map(_strip_step_reads, then)), tuple(map(_strip_step_reads, otherwise))
+    )
 
 
-def _bare_step(step: Any) -> Any:
+def _strip_step_reads(step: Any) -> Any:
     if isinstance(step, EtcdTransaction):
-        return _bare(step)
+        return _strip_reads(step)
     if isinstance(step, EtcdRange):  # A bad revision must still fail the transaction.
         return EtcdRange(step.key, revision=step.revision, flags=EtcdFlag.COUNT_ONLY)
     return step._replace(flags=step.flags & ~EtcdFlag.PREVIOUS)
 
 
-def _encoded(transaction: EtcdTransaction) -> bytes:
+def _encode_checked(transaction: EtcdTransaction) -> bytes:
     body = encode_transaction(transaction)
     if len(body) > REQUEST_BYTES_MAX:
         raise TooLarge(f"a transaction of {len(body)} bytes; at most {REQUEST_BYTES_MAX} are allowed")
     return body
 
 
-def _decoded(transaction: EtcdTransaction, answer: Answer, *, is_bare: bool = False) -> Sent:
+def _decode_answer(
+    transaction: EtcdTransaction, answer: Answer, *, is_bare: bool = False
+) -> TransactionAnswer:
     revision = int(U64.unpack_from(answer.result)[0])
-    return Sent(revision, decode_outcome(transaction, answer.result, U64.size), is_bare)
+    return TransactionAnswer(revision, decode_outcome(transaction, answer.result, U64.size), is_bare)
 
 
-async def send_once(command: Command, transaction: EtcdTransaction) -> Sent:
+async def send_once(command: Command, transaction: EtcdTransaction) -> TransactionAnswer:
     """Sends a transaction unchanged, in a single command and without retries."""
-    return _decoded(transaction, await command(Op.TRANSACT, [], _encoded(transaction)))
+    return _decode_answer(transaction, await command(Op.TRANSACT, [], _encode_checked(transaction)))
 
 
 class Sender:
     """Sends the transactions of one client."""
 
-    __slots__ = ("_command", "_is_wide", "_query", "_reading")
+    __slots__ = ("_allows_many_steps", "_command", "_query", "_reading")
 
     def __init__(
         self,
         command: Command,
-        reading: Callable[[int], Reading],
+        reading: Callable[[int], RangeReader],
         *,
         query: Query | None = None,
         is_wide: bool = False,
     ) -> None:
-        """``reading`` creates the :class:`Reading` for each attempt of a read, from the number of earlier
+        """``reading`` creates the :class:`RangeReader` for each attempt of a read, from the number of earlier
         attempts. With ``query``, a read-only transaction is sent as a query instead of a command. ``is_wide``
         means that the caller limits the number of steps itself, and may permit more than etcd's default."""
         self._command: Final = command
         self._reading: Final = reading
         self._query: Final = query
-        self._is_wide: Final = is_wide
+        self._allows_many_steps: Final = is_wide
 
-    async def send(self, transaction: EtcdTransaction) -> Sent:
+    async def send(self, transaction: EtcdTransaction) -> TransactionAnswer:
         """Runs a transaction. Raises struct.error for a number that does not fit."""
-        body, steps = _encoded(transaction), _steps(transaction)
-        is_read = self._query is not None and all(isinstance(s, EtcdRange | EtcdTransaction) for s in steps)
+        body, steps = _encode_checked(transaction), _flatten_steps(transaction)
+        is_read = self._query is not None and all(
+            isinstance(step, EtcdRange | EtcdTransaction) for step in steps
+        )
         if is_read:
-            is_large = sum(isinstance(s, EtcdRange) and bool(s.range_end) for s in steps) > _RANGES_MAX
+            is_large = (
+                sum(isinstance(step, EtcdRange) and bool(step.range_end) for step in steps) > _RANGES_MAX
+            )
         else:
-            is_large = self._is_wide and (len(transaction.then) > WIDTH_MAX or len(steps) > STEPS_MAX)
+            is_large = self._allows_many_steps and (
+                len(transaction.then) > WIDTH_MAX or len(steps) > STEPS_MAX
+            )
         # Checks of a range's values are evaluated by the client: a command's limits count only entries, and
         # comparing their values may read gigabytes.
-        has_large, is_bare = True, any(check.target == EtcdTarget.VALUE for check in to_judge(transaction))
+        supports_large, is_bare = (
+            True,
+            any(check.target == EtcdTarget.VALUE for check in list_range_checks(transaction)),
+        )
         if is_bare:
-            body, is_large = _encoded(_bare(transaction)), True
-        pauses, waited_s = Pauses(PAUSE_S, PAUSE_S_MAX), 0.0
+            body, is_large = _encode_checked(_strip_reads(transaction)), True
+        pauses, waited_s = RetryDelays(PAUSE_S, PAUSE_S_MAX), 0.0
         while True:
             try:
                 if not is_large:
-                    answer = await self._ask(Op.TRANSACT, QueryOp.READ, [], body, is_read)
+                    answer = await self._send_request(Op.TRANSACT, QueryOp.READ, [], body, is_read)
                 else:
-                    revision, verdicts = await self._judge(transaction) if is_bare else (0, b"")
-                    args, whole = [revision], body + verdicts
-                    answer = await self._ask(Op.TRANSACT_LARGE, QueryOp.READ_LARGE, args, whole, is_read)
-                return _decoded(transaction, answer, is_bare=is_bare)
+                    revision, verdicts = await self._compute_verdicts(transaction) if is_bare else (0, b"")
+                    args, full_body = [revision], body + verdicts
+                    answer = await self._send_request(
+                        Op.TRANSACT_LARGE, QueryOp.READ_LARGE, args, full_body, is_read
+                    )
+                return _decode_answer(transaction, answer, is_bare=is_bare)
             except UpgradeNeeded:
                 if not is_large:
                     raise
-                has_large = is_large = False
+                supports_large = is_large = False
             except CommandRefused as refused:
-                if is_large or not (has_large and self._is_wide and str(refused) == Refusal.TOO_MANY_STEPS):
+                if is_large or not (
+                    supports_large and self._allows_many_steps and str(refused) == Refusal.TOO_MANY_STEPS
+                ):
                     raise
                 is_large = True
             except (TooLarge, Overloaded) as error:
-                if isinstance(error, Overloaded) and str(error) not in PASSING:
+                if isinstance(error, Overloaded) and str(error) not in TRANSIENT_ERRORS:
                     raise
                 if not is_bare:
-                    body, is_bare, is_large = _encoded(_bare(transaction)), True, has_large
+                    body, is_bare, is_large = _encode_checked(_strip_reads(transaction)), True, supports_large
                 elif isinstance(error, TooLarge) or waited_s > WAIT_S:
                     raise
                 else:
@@ -158,36 +183,38 @@ class Sender:
                     await anyio.sleep(pause_s)
                     waited_s += pause_s
 
-    async def _ask(self, command: int, query: int, args: list[Any], body: bytes, is_read: bool) -> Answer:
+    async def _send_request(
+        self, command_op: int, query_op: int, args: list[Any], body: bytes, is_read: bool
+    ) -> Answer:
         if len(body) > REQUEST_BYTES_MAX:
             raise TooLarge(f"a transaction and the keys that decide its checks have {len(body)} bytes")
-        answer = await self._query(query, args, body) if is_read and self._query is not None else None
+        answer = await self._query(query_op, args, body) if is_read and self._query is not None else None
         # The query returns None if the key space does not exist yet. The command then creates it.
-        return answer or await self._command(command, args, body)
+        return answer or await self._command(command_op, args, body)
 
-    async def _judge(self, transaction: EtcdTransaction) -> tuple[int, bytes]:
+    async def _compute_verdicts(self, transaction: EtcdTransaction) -> tuple[int, bytes]:
         """Evaluates the transaction's checks of ranges at the client, by reading these ranges. Returns the
         revision that it read, and the encoded results (verdicts)."""
-        checks = to_judge(transaction)
+        checks = list_range_checks(transaction)
 
-        async def judge(reading: Reading) -> tuple[int, bytes]:
+        async def judge(reading: RangeReader) -> tuple[int, bytes]:
             revision, verdicts = 0, []
             for check in checks:
                 flags = EtcdFlag.UNCOUNTED | (0 if check.target == EtcdTarget.VALUE else EtcdFlag.KEYS_ONLY)
-                asked = EtcdRange(check.key, check.range_end, revision, 0, flags)
-                pages = Pages(reading, asked, is_kept=True)
-                verdicts.append(await _verdict(check, pages))
+                request = EtcdRange(check.key, check.range_end, revision, 0, flags)
+                pages = PageReader(reading, request, is_kept=True)
+                verdicts.append(await _compute_verdict(check, pages))
                 revision = pages.revision
             return revision, encode_keys(*verdicts)
 
-        return await until_whole(self._reading, judge)
+        return await retry_if_compacted(self._reading, judge)
 
 
-async def _verdict(check: EtcdCheck, pages: Pages) -> bytes:
-    last = b""
+async def _compute_verdict(check: EtcdCheck, pages: PageReader) -> bytes:
+    last_key = b""
     while not pages.is_done:
         for entry in (await pages.next()).entries:
-            if not entry_relates(check, entry):
+            if not entry_satisfies(check, entry):
                 return FAILED + entry.key
-            last = entry.key
-    return HELD + last
+            last_key = entry.key
+    return HELD + last_key

@@ -16,7 +16,12 @@ from typing import Any, Final, NamedTuple
 
 import anyio.lowlevel
 
-from quorate.primitives.types.etcd.handle_reading import ENTRY_BYTES, PAGE_ENTRIES, Reading, Take
+from quorate.primitives.types.etcd.handle_reading import (
+    ENTRY_BYTES,
+    PAGE_ENTRIES,
+    EntriesCallback,
+    RangeReader,
+)
 from quorate.primitives.types.etcd.wire import (
     EtcdEntry,
     EtcdFlag,
@@ -33,7 +38,7 @@ SINGLE_READS_MAX: Final = 64
 again."""
 
 Read = Callable[[EtcdRange], Awaitable[EtcdPage]]
-Scan = Callable[[EtcdRange, Take], Awaitable[object]]
+Scan = Callable[[EtcdRange, EntriesCallback], Awaitable[object]]
 _Rank = tuple[Any, int, EtcdEntry]
 """An entry's sort key, followed by a number that breaks ties by key order, and the entry. An entry that comes
 earlier in the answer has a greater rank."""
@@ -53,16 +58,18 @@ class SortedRange(NamedTuple):
     has_values: bool
 
 
-def unsorted(transaction: EtcdTransaction) -> EtcdTransaction:
+def strip_sorting(transaction: EtcdTransaction) -> EtcdTransaction:
     """Returns the transaction to send to the cluster, with a plain range in place of each sorted one."""
     checks, then, otherwise = transaction
-    return EtcdTransaction(checks, tuple(map(_unsorted, then)), tuple(map(_unsorted, otherwise)))
+    return EtcdTransaction(
+        checks, tuple(map(_strip_step_sorting, then)), tuple(map(_strip_step_sorting, otherwise))
+    )
 
 
-def _unsorted(step: Any) -> Any:
+def _strip_step_sorting(step: Any) -> Any:
     if isinstance(step, SortedRange):
         return step.asked
-    return unsorted(step) if isinstance(step, EtcdTransaction) else step
+    return strip_sorting(step) if isinstance(step, EtcdTransaction) else step
 
 
 class _Reversed(bytes):
@@ -72,27 +79,32 @@ class _Reversed(bytes):
     __lt__, __le__, __gt__, __ge__ = bytes.__gt__, bytes.__ge__, bytes.__lt__, bytes.__le__
 
 
-class _Best:
+class _TopEntries:
     """Collects the entries that sort first during one pass over a range, within limits on their count and
     size."""
 
     def __init__(
-        self, wanted: SortedRange, reading: Reading, behind: _Rank | None, count_max: int, bytes_max: int
+        self,
+        sorted_range: SortedRange,
+        reading: RangeReader,
+        after_rank: _Rank | None,
+        count_max: int,
+        bytes_max: int,
     ) -> None:
-        """``behind`` is the rank of the last entry that earlier passes selected. A ``count_max`` of 0 means
-        no limit."""
-        self._wanted: Final = wanted
+        """``after_rank`` is the rank of the last entry that earlier passes selected. A ``count_max`` of 0
+        means no limit."""
+        self._sorted_range: Final = sorted_range
         self._reading: Final = reading
-        self._behind: Final = behind
+        self._after_rank: Final = after_rank
         self._count_max: Final = count_max
         self._bytes_max: Final = bytes_max
         self._heap: Final[list[_Rank]] = []
         self._seen = self._key_bytes = self._value_bytes = 0
-        self.dropped: _Rank | None = None
+        self.best_dropped_rank: _Rank | None = None
         """The rank of the best entry that did not fit. Keeping a worse one would leave a gap."""
 
-    def _order(self, entry: EtcdEntry) -> Any:
-        target, is_descending = self._wanted.target, self._wanted.is_descending
+    def _sort_key(self, entry: EtcdEntry) -> Any:
+        target, is_descending = self._sorted_range.target, self._sorted_range.is_descending
         if target == EtcdTarget.VALUE:
             return entry.value if is_descending else _Reversed(entry.value)
         if target == EtcdTarget.VERSION:
@@ -108,68 +120,78 @@ class _Best:
         for entry in entries:
             self._seen += 1
             # Drop the entry's value: the sort key holds it, or the order does not need it.
-            rank = self._order(entry), -self._seen, entry._replace(value=b"") if entry.value else entry
-            if (self._behind and rank >= self._behind) or (self.dropped and rank < self.dropped):
+            rank = self._sort_key(entry), -self._seen, entry._replace(value=b"") if entry.value else entry
+            if (self._after_rank and rank >= self._after_rank) or (
+                self.best_dropped_rank and rank < self.best_dropped_rank
+            ):
                 continue
             heappush(heap, rank)
-            self._count(rank, 1)
+            self._adjust_sizes(rank, 1)
             while 0 < self._count_max < len(heap) or (self._value_bytes > self._bytes_max and len(heap) > 1):
-                self.dropped = heappop(heap)
-                self._count(self.dropped, -1)
+                self.best_dropped_rank = heappop(heap)
+                self._adjust_sizes(self.best_dropped_rank, -1)
         self._reading.check_room(self._key_bytes)
 
-    def _count(self, rank: _Rank, sign: int) -> None:
+    def _adjust_sizes(self, rank: _Rank, sign: int) -> None:
         self._key_bytes += sign * (len(rank[2].key) + ENTRY_BYTES)
-        if self._wanted.target == EtcdTarget.VALUE:
+        if self._sorted_range.target == EtcdTarget.VALUE:
             self._value_bytes += sign * len(rank[0])
 
-    async def ordered(self) -> tuple[list[EtcdEntry], _Rank | None]:
+    async def pop_all_in_order(self) -> tuple[list[EtcdEntry], _Rank | None]:
         """Empties the heap. Returns its entries, best first, and the rank of the last one."""
         heap, entries = self._heap, []
-        last = heap[0] if heap else None
-        has_values = self._wanted.has_values and self._wanted.target == EtcdTarget.VALUE
+        last_rank = heap[0] if heap else None
+        has_values = self._sorted_range.has_values and self._sorted_range.target == EtcdTarget.VALUE
         while heap:
             order, _, entry = heappop(heap)
             entries.append(entry._replace(value=bytes(order)) if has_values else entry)
             if len(entries) % PAGE_ENTRIES == 0:
                 await anyio.lowlevel.checkpoint()
-        return entries[::-1], last
+        return entries[::-1], last_rank
 
 
-async def read_sorted(wanted: SortedRange, reading: Reading, read: Read, scan: Scan) -> EtcdPage:
+async def read_sorted(sorted_range: SortedRange, reading: RangeReader, read: Read, scan: Scan) -> EtcdPage:
     """Reads a sorted range, and returns its entries in the requested order. ``read`` and ``scan`` must show
     the same state each time."""
-    asked, limit = wanted.asked, wanted.limit
-    is_by_value = wanted.target == EtcdTarget.VALUE
-    listed = asked._replace(flags=0 if is_by_value else EtcdFlag.KEYS_ONLY)
+    request, limit = sorted_range.asked, sorted_range.limit
+    is_by_value = sorted_range.target == EtcdTarget.VALUE
+    scan_request = request._replace(flags=0 if is_by_value else EtcdFlag.KEYS_ONLY)
     entries: list[EtcdEntry] = []
-    last, value_bytes = None, 0
+    last_rank, value_bytes = None, 0
     while True:
-        best = _Best(wanted, reading, last, limit and limit - len(entries), max(VALUE_BYTES_MAX, value_bytes))
-        await scan(listed, best.take)
-        found, last = await best.ordered()
-        reading.pile_up(found)
-        entries += found
-        value_bytes += sum([len(entry.value) for entry in found])
-        if best.dropped is None or len(entries) == limit:
+        best = _TopEntries(
+            sorted_range,
+            reading,
+            last_rank,
+            limit and limit - len(entries),
+            max(VALUE_BYTES_MAX, value_bytes),
+        )
+        await scan(scan_request, best.take)
+        selected, last_rank = await best.pop_all_in_order()
+        reading.charge_entries(selected)
+        entries += selected
+        value_bytes += sum([len(entry.value) for entry in selected])
+        if best.best_dropped_rank is None or len(entries) == limit:
             break
-    if wanted.has_values and not is_by_value:
-        await _add_values(entries, asked, reading, scan)
-    total = (await read(EtcdRange(asked.key, asked.range_end, asked.revision, 0, EtcdFlag.COUNT_ONLY))).total
-    return EtcdPage(tuple(entries), total, True, b"" if best.dropped is None else entries[-1].key)
+    if sorted_range.has_values and not is_by_value:
+        await _add_values(entries, request, reading, scan)
+    total = (
+        await read(EtcdRange(request.key, request.range_end, request.revision, 0, EtcdFlag.COUNT_ONLY))
+    ).total
+    return EtcdPage(tuple(entries), total, True, b"" if best.best_dropped_rank is None else entries[-1].key)
 
 
-async def _add_values(entries: list[EtcdEntry], asked: EtcdRange, reading: Reading, scan: Scan) -> None:
-    places = {entry.key: at for at, entry in enumerate(entries)}
+async def _add_values(entries: list[EtcdEntry], request: EtcdRange, reading: RangeReader, scan: Scan) -> None:
+    index_by_key = {entry.key: index for index, entry in enumerate(entries)}
 
-    def take(found: Sequence[EtcdEntry]) -> None:
-        for entry in found:
-            if entry.key in places:
-                reading.pile_bytes(len(entry.value))
-                entries[places[entry.key]] = entry
+    def take(scanned_entries: Sequence[EtcdEntry]) -> None:
+        for entry in scanned_entries:
+            if entry.key in index_by_key:
+                reading.charge_bytes(len(entry.value))
+                entries[index_by_key[entry.key]] = entry
 
-    if len(places) > SINGLE_READS_MAX:
-        await scan(asked._replace(key=min(places), range_end=max(places) + b"\x00"), take)
+    if len(index_by_key) > SINGLE_READS_MAX:
+        await scan(request._replace(key=min(index_by_key), range_end=max(index_by_key) + b"\x00"), take)
         return
-    for key in places:
-        await scan(EtcdRange(key, revision=asked.revision), take)
+    for key in index_by_key:
+        await scan(EtcdRange(key, revision=request.revision), take)

@@ -16,37 +16,37 @@ from quorate.primitives.replicated.machine import Context, View
 from quorate.primitives.replicated.versions import (
     REMOVALS_MAX,
     Busy,
-    Passing,
-    between,
-    claim,
-    cleaning,
+    ScanBudget,
+    count_pending_removals,
     delete,
     delete_at_once,
     find,
+    load_for_update,
     put,
+    scan_range,
     value_of,
 )
 from quorate.primitives.types.etcd import machine_leases as etcd_leases
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
 from quorate.primitives.types.etcd.machine_entries import (
-    encoded,
+    encode_entry,
     end_of,
-    holds,
-    is_bound,
+    evaluate_check,
     is_empty,
+    is_valid_bound,
     numbers_of,
     read_range,
 )
-from quorate.primitives.types.etcd.machine_verdicts import Verdicts, emptiness
+from quorate.primitives.types.etcd.machine_verdicts import Verdicts, make_emptiness_check
 from quorate.primitives.types.etcd.wire import (
     CLEANING,
     END,
     HEAD,
     KEY_BYTES_MAX,
     LARGE_WIDTH_MAX,
-    MANY,
     PUT_PART,
     REMOVED_PART,
+    TOO_MANY_TO_COUNT,
     WIDTH_MAX,
     EtcdCheck,
     EtcdDelete,
@@ -59,16 +59,16 @@ from quorate.primitives.types.etcd.wire import (
     encode_outcome,
 )
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.limits import REQUEST_BYTES_MAX, ROWS_A_COMMAND_MAX
+from quorate.primitives.wire.limits import REQUEST_BYTES_MAX, ROWS_PER_COMMAND_MAX
 from quorate.primitives.wire.records import U64
 
 PUT_ROWS: Final = 6
 """The maximum number of rows that a put touches."""
 DELETE_ROWS: Final = 4
-ROWS_MAX: Final = ROWS_A_COMMAND_MAX - 30
+ROWS_MAX: Final = ROWS_PER_COMMAND_MAX - 30
 """The number of rows that all steps together may touch. The rest of the command's limit is for the revision,
 and for ranges that are removed at once."""
-_PASSED_MAX: Final = 3000
+_SCANNED_MAX: Final = 3000
 """The number of entries that a command may scan."""
 _READ_MAX: Final = 20_000
 """The number of entries that a read-only transaction may scan, unless it is a large one."""
@@ -101,8 +101,8 @@ def _check_steps(transaction: EtcdTransaction, width_max: int) -> None:
     width = max(len(checks), len(then), len(otherwise))
     if width > width_max:
         raise Refused(Refusal.TOO_MANY_STEPS)
-    for one in checks:
-        _check_key(one.key, one.range_end)
+    for condition in checks:
+        _check_key(condition.key, condition.range_end)
     for steps in (then, otherwise):
         for step in steps:
             if type(step) is EtcdPut:
@@ -126,22 +126,22 @@ def _check_steps(transaction: EtcdTransaction, width_max: int) -> None:
                     raise ValueError("unknown flags of a delete")
 
 
-def check_range(asked: EtcdRange) -> None:
+def check_range(request: EtcdRange) -> None:
     """Raises :class:`Refused` for a range with an empty key or a bound that is too long, and ValueError for
     unknown flags."""
-    _check_key(asked.key, asked.range_end)
-    if asked.flags & ~_RANGE_FLAGS:
+    _check_key(request.key, request.range_end)
+    if request.flags & ~_RANGE_FLAGS:
         raise ValueError("unknown flags of a range")
 
 
 def _check_key(key: bytes, range_end: bytes) -> None:
     if not key:
         raise Refused(Refusal.EMPTY_KEY)
-    if not is_bound(key) or not is_bound(range_end):
+    if not is_valid_bound(key) or not is_valid_bound(range_end):
         raise Refused(Refusal.TOO_LARGE)
 
 
-class _Changed:
+class _ChangedKeys:
     """The keys and ranges that a transaction's steps put or remove, for detecting duplicates."""
 
     __slots__ = ("put", "ranges", "removed")
@@ -160,12 +160,12 @@ class _Changed:
                 raise Refused(Refusal.DUPLICATE_KEY)
 
 
-def _check_overlaps(steps: tuple[Any, ...]) -> _Changed:
+def _check_overlaps(steps: tuple[Any, ...]) -> _ChangedKeys:
     """Refuses steps that put a key twice, or that both put and remove it.
 
     Like etcd, it misses two cases: a put into a deleted range that has no upper bound, and a nested
     transaction that removes a key which an earlier nested one puts."""
-    changed = _Changed()
+    changed = _ChangedKeys()
     for step in steps:
         if type(step) is EtcdDelete:
             if step.range_end:
@@ -198,57 +198,63 @@ class _Plan:
 
     __slots__ = ("held", "steps", "within")
 
-    def __init__(self, held: bool, steps: tuple[Any, ...], within: list[_Plan]) -> None:
+    def __init__(self, held: bool, steps: tuple[Any, ...], nested_plans: list[_Plan]) -> None:
         self.held: Final = held
         self.steps: Final = steps
-        self.within: Final = within
+        self.within: Final = nested_plans
         """The plans of the nested transactions."""
 
 
-def _plan(view: View, transaction: EtcdTransaction, passing: Passing, verdicts: Verdicts | None) -> _Plan:
+def _make_plan(
+    view: View, transaction: EtcdTransaction, budget: ScanBudget, verdicts: Verdicts | None
+) -> _Plan:
     held = True
-    for one in transaction.checks:
-        if not _holds(view, one, passing, verdicts):
+    for condition in transaction.checks:
+        if not _evaluate(view, condition, budget, verdicts):
             held = False
             break
     steps = transaction.then if held else transaction.otherwise
-    within = [_plan(view, step, passing, verdicts) for step in steps if type(step) is EtcdTransaction]
-    return _Plan(held, steps, within)
+    nested_plans = [
+        _make_plan(view, step, budget, verdicts) for step in steps if type(step) is EtcdTransaction
+    ]
+    return _Plan(held, steps, nested_plans)
 
 
-def _holds(view: View, one: EtcdCheck, passing: Passing, verdicts: Verdicts | None) -> bool:
+def _evaluate(view: View, condition: EtcdCheck, budget: ScanBudget, verdicts: Verdicts | None) -> bool:
     if verdicts is None or not verdicts.revision:
-        return holds(view, one, passing)
+        return evaluate_check(view, condition, budget)
     try:
-        return holds(view, one, passing)
+        return evaluate_check(view, condition, budget)
     except Busy:
-        return verdicts.holds(one)
+        return verdicts.holds(condition)
 
 
-class _Reading:
+class _ReadRunner:
     """Runs the steps of a transaction that only reads."""
 
-    __slots__ = ("_passing", "_size", "_view", "changed")
+    __slots__ = ("_budget", "_size", "_view", "has_changed")
 
-    def __init__(self, view: View, passing: Passing) -> None:
+    def __init__(self, view: View, budget: ScanBudget) -> None:
         self._view: Final = view
-        self._passing: Final = passing
+        self._budget: Final = budget
         self._size = 0
-        self.changed = False
+        self.has_changed = False
         """Whether a step has changed something."""
 
     def run(self, plan: _Plan) -> bytes:
         """Runs the steps and returns the encoded outcome. Raises :class:`Refused` and ``Busy``."""
         results: list[bytes] = []
-        at = 0
+        nested_index = 0
         for step in plan.steps:
             if type(step) is EtcdTransaction:
-                results.append(self.run(plan.within[at]))
-                at += 1
+                results.append(self.run(plan.within[nested_index]))
+                nested_index += 1
                 continue
             if type(step) is EtcdRange:
-                found = etcd_revisions.to_read(self._view, step.revision, is_changed=self.changed)
-                result = read_range(self._view, step, found, self._passing)
+                group_revision = etcd_revisions.group_revision_for_read(
+                    self._view, step.revision, is_changed=self.has_changed
+                )
+                result = read_range(self._view, step, group_revision, self._budget)
             else:
                 result = self._change(step)
             self._size += len(result)
@@ -261,82 +267,82 @@ class _Reading:
         raise ValueError("a query changes nothing")
 
 
-class _Writing(_Reading):
+class _WriteRunner(_ReadRunner):
     """Runs the steps of a transaction that may change something."""
 
     __slots__ = (
         "_ctx",
-        "_free",
-        "_gone",
-        "_is_sole",
+        "_is_single_key",
         "_puts",
+        "_removal_head",
         "_removals",
         "_removals_max",
         "_revision",
+        "_rows_left",
         "_verdicts",
     )
 
-    def __init__(self, ctx: Context, passing: Passing, verdicts: Verdicts | None) -> None:
-        super().__init__(ctx, passing)
+    def __init__(self, ctx: Context, budget: ScanBudget, verdicts: Verdicts | None) -> None:
+        super().__init__(ctx, budget)
         self._verdicts: Final = verdicts
         """The client's verdicts on the ranges of a large transaction, or None for an ordinary transaction."""
         self._removals_max = REMOVALS_MAX
         self._ctx: Final = ctx
-        self._revision: Final = etcd_revisions.present(ctx) + 1
-        self._gone: Final = HEAD.pack(self._revision, 0, 0, 0)
+        self._revision: Final = etcd_revisions.current_revision(ctx) + 1
+        self._removal_head: Final = HEAD.pack(self._revision, 0, 0, 0)
         """The head (revisions, version and lease) that the events of removed entries carry."""
         self._puts = 0
         self._removals = 0
-        self._is_sole = False
+        self._is_single_key = False
         """Whether the transaction can change only one key, so that no END event is needed."""
-        self._free = 0
+        self._rows_left = 0
         """The number of rows left for deleting the entries of ranges one by one."""
 
     def prepare(self, plan: _Plan) -> None:
         """Checks that all steps can run, and computes their budget of rows. Raises :class:`Refused` if a step
         cannot run."""
-        ranges = self._look_through(plan)
+        range_count = self._count_and_check_steps(plan)
         self._check_revisions(plan)
-        self._free = ROWS_MAX - PUT_ROWS * self._puts - DELETE_ROWS * self._removals
+        self._rows_left = ROWS_MAX - PUT_ROWS * self._puts - DELETE_ROWS * self._removals
         if self._verdicts is not None and self._puts + self._removals <= LARGE_WIDTH_MAX:
-            free = DELETE_ROWS * (_LARGE_SINGLES_MAX + ranges)
-            self._ctx.allow(ROWS_MAX - self._free + free + ranges)
-            self._free = free
-            self._passing.left += ranges
-            if ranges and cleaning(self._ctx) < REMOVALS_MAX:
+            extra_rows = DELETE_ROWS * (_LARGE_SINGLES_MAX + range_count)
+            self._ctx.allow_more_rows(ROWS_MAX - self._rows_left + extra_rows + range_count)
+            self._rows_left = extra_rows
+            self._budget.left += range_count
+            if range_count and count_pending_removals(self._ctx) < REMOVALS_MAX:
                 self._removals_max = LARGE_REMOVALS_MAX
-        self._is_sole = self._puts + self._removals == 1 and not ranges
-        if self._free < 0:
+        self._is_single_key = self._puts + self._removals == 1 and not range_count
+        if self._rows_left < 0:
             raise Refused(Refusal.TOO_MANY_STEPS)
 
-    def _look_through(self, plan: _Plan) -> int:
+    def _count_and_check_steps(self, plan: _Plan) -> int:
         """Counts the puts and the deletes of single keys, and returns the number of range deletes. Raises
         :class:`Refused` for a put that needs a missing key or lease."""
-        ranges = at = 0
+        range_count = nested_index = 0
         for step in plan.steps:
             if type(step) is EtcdTransaction:
-                ranges += self._look_through(plan.within[at])
-                at += 1
+                range_count += self._count_and_check_steps(plan.within[nested_index])
+                nested_index += 1
             elif type(step) is EtcdPut:
                 self._puts += 1
-                is_kept = step.flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE)
-                if is_kept and find(self._ctx, step.key) is None:
+                keeps_field = step.flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE)
+                if keeps_field and find(self._ctx, step.key) is None:
                     raise Refused(Refusal.KEY_NOT_FOUND)
                 if step.lease and not etcd_leases.exists(self._ctx, step.lease):
                     raise Refused(Refusal.LEASE_NOT_FOUND)
             elif type(step) is EtcdDelete:
                 if step.range_end:
-                    ranges += 1
+                    range_count += 1
                 else:
                     self._removals += 1
-        return ranges
+        return range_count
 
     def _check_revisions(self, plan: _Plan) -> None:
         for step in plan.steps:
             if type(step) is EtcdRange:
-                etcd_revisions.to_read(self._ctx, step.revision)
-        for within in plan.within:
-            self._check_revisions(within)
+                etcd_revisions.group_revision_for_read(self._ctx, step.revision)
+        for nested_plan in plan.within:
+            self._check_revisions(nested_plan)
 
     def _change(self, step: Any) -> bytes:
         if type(step) is EtcdPut:
@@ -345,7 +351,7 @@ class _Writing(_Reading):
 
     def _put(self, step: EtcdPut) -> bytes:
         ctx, key, value, lease, flags = self._ctx, step.key, step.value, step.lease, step.flags
-        row = claim(ctx, key)
+        row = load_for_update(ctx, key)
         created, version = self._revision, 0
         result = b""
         if row is not None:
@@ -355,16 +361,16 @@ class _Writing(_Reading):
             if flags & EtcdFlag.KEEP_LEASE:
                 lease = old_lease
             if flags & EtcdFlag.PREVIOUS:
-                result = encoded(ctx, key, row)
+                result = encode_entry(ctx, key, row)
         elif flags & (EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE):  # An earlier step has removed the key.
             raise Refused(Refusal.KEY_NOT_FOUND)
         head = HEAD.pack(self._revision, created, version + 1, lease)
-        put(ctx, key, row, head, value, EventKind.PUT if self._is_sole else PUT_PART)
-        self.changed = True
+        put(ctx, key, row, head, value, EventKind.PUT if self._is_single_key else PUT_PART)
+        self.has_changed = True
         return result
 
     def _delete(self, step: EtcdDelete) -> bytes:
-        row = claim(self._ctx, step.key)
+        row = load_for_update(self._ctx, step.key)
         return _NONE_DELETED if row is None else self._remove([(step.key, row)], step.flags)
 
     def _remove(self, rows: list[tuple[bytes, bytes]], flags: int) -> bytes:
@@ -372,9 +378,11 @@ class _Writing(_Reading):
         parts = [U64.pack(len(rows))]
         for key, row in rows:
             if flags & EtcdFlag.PREVIOUS:
-                parts.append(encoded(ctx, key, row))
-            delete(ctx, key, row, EventKind.REMOVED if self._is_sole else REMOVED_PART, self._gone)
-            self.changed = True
+                parts.append(encode_entry(ctx, key, row))
+            delete(
+                ctx, key, row, EventKind.REMOVED if self._is_single_key else REMOVED_PART, self._removal_head
+            )
+            self.has_changed = True
         return b"".join(parts)
 
     def _delete_range(self, step: EtcdDelete) -> bytes:
@@ -383,97 +391,97 @@ class _Writing(_Reading):
         start, end = step.key, end_of(step.range_end)
         rows: list[tuple[bytes, bytes]] = []
         try:
-            for row in between(self._ctx, start, end, passing=self._passing):
+            for row in scan_range(self._ctx, start, end, passing=self._budget):
                 rows.append(row)
-                if DELETE_ROWS * len(rows) > self._free:
+                if DELETE_ROWS * len(rows) > self._rows_left:
                     break
         except Busy:
             verdicts = self._verdicts
-            if verdicts is None or not (rows or self.changed or verdicts.revision):
+            if verdicts is None or not (rows or self.has_changed or verdicts.revision):
                 raise
             # Deleting an empty range must not start a new revision. If another step has already changed
             # something, it does no harm.
-            if not rows and not self.changed and verdicts.holds(emptiness(step)):
+            if not rows and not self.has_changed and verdicts.holds(make_emptiness_check(step)):
                 return _NONE_DELETED
         else:
-            if DELETE_ROWS * len(rows) <= self._free:
-                self._free -= DELETE_ROWS * len(rows)
+            if DELETE_ROWS * len(rows) <= self._rows_left:
+                self._rows_left -= DELETE_ROWS * len(rows)
                 return self._remove(rows, step.flags)
-        delete_at_once(self._ctx, start, end, self._gone, self._removals_max)
-        self.changed = True
-        return U64.pack(MANY)
+        delete_at_once(self._ctx, start, end, self._removal_head, self._removals_max)
+        self.has_changed = True
+        return U64.pack(TOO_MANY_TO_COUNT)
 
     def conclude(self) -> int:
         """Starts the next revision if a step has changed something, and emits the END event if needed.
         Returns the key space's revision."""
-        if not self.changed:
+        if not self.has_changed:
             return self._revision - 1
-        if not self._is_sole:
-            self._ctx.emit(END, b"", self._gone)
+        if not self._is_single_key:
+            self._ctx.emit(END, b"", self._removal_head)
         return etcd_revisions.advance(self._ctx)
 
 
-_OF_A_PUT: Final = encode_outcome(True, [b""])
+_SINGLE_PUT_OUTCOME: Final = encode_outcome(True, [b""])
 
 
-def put_alone(ctx: Context, key: bytes, value: bytes, lease: int) -> bytes:
+def run_single_put(ctx: Context, key: bytes, value: bytes, lease: int) -> bytes:
     """Runs a transaction that is a single put without flags, as :func:`transact` would, but faster."""
     _check_key(key, b"")
     if len(key) > KEY_BYTES_MAX:
         raise Refused(Refusal.TOO_LARGE)
     if lease and not etcd_leases.exists(ctx, lease):
         raise Refused(Refusal.LEASE_NOT_FOUND)
-    row = claim(ctx, key)
+    row = load_for_update(ctx, key)
     revision = etcd_revisions.advance(ctx)
     created, version = revision, 0
     if row is not None:
         _, created, version, _ = numbers_of(row)
     put(ctx, key, row, HEAD.pack(revision, created, version + 1, lease), value)
-    return U64.pack(revision) + _OF_A_PUT
+    return U64.pack(revision) + _SINGLE_PUT_OUTCOME
 
 
 def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
     """Runs a transaction, which is a large one if ``verdicts`` is given. Returns the encoded revision and
     outcome. Raises :class:`Refused`, and ValueError for unknown flags."""
     check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
-    passing = Passing(_PASSED_MAX)
+    budget = ScanBudget(_SCANNED_MAX)
     was_cleaning = False
     if verdicts is not None:
-        was_cleaning = cleaning(ctx) > 0
-        ctx.allow(LARGE_WIDTH_MAX // 2)  # Each range of an earlier revision may scan a row.
+        was_cleaning = count_pending_removals(ctx) > 0
+        ctx.allow_more_rows(LARGE_WIDTH_MAX // 2)  # Each range of an earlier revision may scan a row.
     try:
-        plan = _plan(ctx, transaction, _for_checks(passing, verdicts), verdicts)
-        writing = _Writing(ctx, passing, verdicts)
-        writing.prepare(plan)
-        outcome = writing.run(plan)
+        plan = _make_plan(ctx, transaction, _budget_for_checks(budget, verdicts), verdicts)
+        runner = _WriteRunner(ctx, budget, verdicts)
+        runner.prepare(plan)
+        outcome = runner.run(plan)
     except Busy:
         if verdicts is None:
-            raise _too_many(cleaning(ctx) > 0, _PASSED_MAX) from None
-        if was_cleaning or cleaning(ctx) < LARGE_REMOVALS_MAX:
-            raise _too_many(was_cleaning, _PASSED_MAX) from None
+            raise _scan_limit_error(count_pending_removals(ctx) > 0, _SCANNED_MAX) from None
+        if was_cleaning or count_pending_removals(ctx) < LARGE_REMOVALS_MAX:
+            raise _scan_limit_error(was_cleaning, _SCANNED_MAX) from None
         text = f"the transaction removes more than {LARGE_REMOVALS_MAX} large ranges: remove fewer at a time"
         raise Refused(text, Code.TOO_LARGE) from None
-    return U64.pack(writing.conclude()) + outcome
+    return U64.pack(runner.conclude()) + outcome
 
 
 def read(view: View, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
     """Runs a read-only transaction as a query. Returns and raises like :func:`transact`."""
     check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
-    most = _READ_MAX if verdicts is None else _PASSED_MAX
-    passing = Passing(most)
+    scanned_max = _READ_MAX if verdicts is None else _SCANNED_MAX
+    budget = ScanBudget(scanned_max)
     try:
-        plan = _plan(view, transaction, _for_checks(passing, verdicts), verdicts)
-        outcome = _Reading(view, passing).run(plan)
+        plan = _make_plan(view, transaction, _budget_for_checks(budget, verdicts), verdicts)
+        outcome = _ReadRunner(view, budget).run(plan)
     except Busy:
-        raise _too_many(cleaning(view) > 0, most) from None
-    return U64.pack(etcd_revisions.present(view)) + outcome
+        raise _scan_limit_error(count_pending_removals(view) > 0, scanned_max) from None
+    return U64.pack(etcd_revisions.current_revision(view)) + outcome
 
 
-def _for_checks(passing: Passing, verdicts: Verdicts | None) -> Passing:
-    return passing if verdicts is None or not verdicts.revision else Passing(_CHECKED_MAX)
+def _budget_for_checks(budget: ScanBudget, verdicts: Verdicts | None) -> ScanBudget:
+    return budget if verdicts is None or not verdicts.revision else ScanBudget(_CHECKED_MAX)
 
 
-def _too_many(is_cleaning: bool, most: int) -> Refused:
+def _scan_limit_error(is_cleaning: bool, scanned_max: int) -> Refused:
     if is_cleaning:
         return Refused(CLEANING, Code.OVERLOADED)
-    return Refused(f"the transaction looks at more than {most} entries: look at fewer", Code.TOO_LARGE)
+    return Refused(f"the transaction looks at more than {scanned_max} entries: look at fewer", Code.TOO_LARGE)

@@ -25,7 +25,7 @@ LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
 ``LARGE_WIDTH_MAX`` likewise replaces ``WIDTH_MAX``."""
 CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
 """The error text for a transaction that must be retried after a cleanup."""
-MANY: Final = (1 << 64) - 1
+TOO_MANY_TO_COUNT: Final = (1 << 64) - 1
 """Replaces the number of removed entries if there were too many to count. The client can count them at the
 previous revision."""
 
@@ -46,12 +46,12 @@ _PUT: Final = struct.Struct(">BqI")
 _ONE_PUT: Final = _TRANSACTION.pack(0, 1, 0) + b"\x01\x00"
 """The prefix of a transaction that is a single put without flags. Lease, key and value follow."""
 _PUT_REST: Final = struct.Struct(">qI")
-_PUT_KEY_AT: Final = 20
+_PUT_KEY_OFFSET: Final = 20
 _DELETE: Final = struct.Struct(">BI")
 _RANGE: Final = struct.Struct(">BQIQQQQI")
 _OUTCOME: Final = struct.Struct(">BH")
 PAGE: Final = struct.Struct(">QB")
-"""The header of a page: the number of entries in the whole range, and a sum of :class:`More` flags."""
+"""The header of a page: the number of entries in the whole range, and a sum of :class:`PageFlag` flags."""
 
 
 class Refusal:
@@ -199,7 +199,7 @@ class EtcdTransaction(NamedTuple):
     otherwise: tuple[Any, ...] = ()
 
 
-class More:
+class PageFlag:
     """Flags for the parts that the answer to a range leaves out."""
 
     FOLLOWS: Final = 1
@@ -244,7 +244,7 @@ class EtcdOutcome(NamedTuple):
 # --- Requests ---------------------------------------------------------------------------------------------
 
 
-class _Kind:
+class _StepKind:
     PUT: Final = 1
     DELETE: Final = 2
     RANGE: Final = 3
@@ -299,19 +299,19 @@ def _add_step(parts: list[bytes], step: Any) -> None:
         raise TypeError(f"a step is an EtcdPut, EtcdDelete, EtcdRange or EtcdTransaction, not {step!r}")
 
 
-def encode_range(asked: EtcdRange) -> bytes:
+def encode_range(request: EtcdRange) -> bytes:
     """Encodes a range. Raises struct.error for numbers that do not fit."""
     head = _RANGE.pack(
-        asked.flags,
-        asked.revision,
-        asked.limit,
-        asked.min_mod,
-        asked.max_mod,
-        asked.min_create,
-        asked.max_create,
-        len(asked.key),
+        request.flags,
+        request.revision,
+        request.limit,
+        request.min_mod,
+        request.max_mod,
+        request.min_create,
+        request.max_create,
+        len(request.key),
     )
-    return b"".join((head, asked.key, U32.pack(len(asked.range_end)), asked.range_end))
+    return b"".join((head, request.key, U32.pack(len(request.range_end)), request.range_end))
 
 
 def encode_keys(*keys: bytes) -> bytes:
@@ -325,37 +325,37 @@ class _Reader:
     It creates named tuples with ``tuple.__new__``, because their own constructors run in the interpreter and
     would take most of the time."""
 
-    __slots__ = ("at", "data", "left")
+    __slots__ = ("data", "offset", "steps_left")
 
     def __init__(self, data: bytes) -> None:
         self.data: Final = data
-        self.at = 0
-        self.left = STEPS_MAX
+        self.offset = 0
+        self.steps_left = STEPS_MAX
 
     def key(self, size: int) -> bytes:
         """Reads and returns the next ``size`` bytes, such as a key. Raises ValueError if the request is too
         short."""
-        start = self.at
-        end = self.at = start + size
+        start = self.offset
+        end = self.offset = start + size
         if end > len(self.data):
             raise ValueError("a request is cut short")
         return self.data[start:end]
 
-    def sized(self) -> bytes:
+    def read_prefixed_bytes(self) -> bytes:
         """Reads a byte string with a 4-byte length prefix."""
-        (size,) = U32.unpack_from(self.data, self.at)
-        self.at += 4
+        (size,) = U32.unpack_from(self.data, self.offset)
+        self.offset += 4
         return self.key(size)
 
-    def transaction(self, depth: int) -> EtcdTransaction:
+    def read_transaction(self, depth: int) -> EtcdTransaction:
         """Reads a transaction of at most ``depth`` nesting levels. Raises :class:`Refused` if it is too deep
         or the request has too many steps."""
-        checks, then, otherwise = _TRANSACTION.unpack_from(self.data, self.at)
-        self.at += _TRANSACTION.size
-        self.left -= checks + then + otherwise
-        if self.left < 0 or depth == 0:
+        checks, then, otherwise = _TRANSACTION.unpack_from(self.data, self.offset)
+        self.offset += _TRANSACTION.size
+        self.steps_left -= checks + then + otherwise
+        if self.steps_left < 0 or depth == 0:
             raise Refused(Refusal.TOO_MANY_STEPS)
-        made: EtcdTransaction = tuple.__new__(
+        transaction: EtcdTransaction = tuple.__new__(
             EtcdTransaction,
             (
                 tuple([self.check() for _ in range(checks)]) if checks else (),
@@ -363,53 +363,56 @@ class _Reader:
                 tuple([self.step(depth) for _ in range(otherwise)]) if otherwise else (),
             ),
         )
-        return made
+        return transaction
 
     def check(self) -> EtcdCheck:
         """Reads a check."""
-        target, relation, number, size = _CHECK.unpack_from(self.data, self.at)
-        self.at += _CHECK.size
+        target, relation, number, size = _CHECK.unpack_from(self.data, self.offset)
+        self.offset += _CHECK.size
         if target > EtcdTarget.LEASE or relation > EtcdRelation.NOT_EQUAL:
             raise ValueError("not a check")
-        key, range_end = self.key(size), self.sized()
-        made: EtcdCheck = tuple.__new__(EtcdCheck, (key, target, relation, number, self.sized(), range_end))
-        return made
+        key, range_end = self.key(size), self.read_prefixed_bytes()
+        check: EtcdCheck = tuple.__new__(
+            EtcdCheck, (key, target, relation, number, self.read_prefixed_bytes(), range_end)
+        )
+        return check
 
     def step(self, depth: int) -> Any:
         """Reads a step."""
-        kind = self.data[self.at]  # An index beyond the end is a malformed request, too.
-        self.at += 1
-        if kind == _Kind.PUT:
-            flags, lease, size = _PUT.unpack_from(self.data, self.at)
-            self.at += _PUT.size
+        kind = self.data[self.offset]  # An index beyond the end is a malformed request, too.
+        self.offset += 1
+        if kind == _StepKind.PUT:
+            flags, lease, size = _PUT.unpack_from(self.data, self.offset)
+            self.offset += _PUT.size
             key = self.key(size)
-            return tuple.__new__(EtcdPut, (key, self.sized(), lease, flags))
-        if kind == _Kind.RANGE:
-            return self.range()
-        if kind == _Kind.TRANSACTION:
-            return self.transaction(depth - 1)
-        if kind != _Kind.DELETE:
+            return tuple.__new__(EtcdPut, (key, self.read_prefixed_bytes(), lease, flags))
+        if kind == _StepKind.RANGE:
+            return self.read_range()
+        if kind == _StepKind.TRANSACTION:
+            return self.read_transaction(depth - 1)
+        if kind != _StepKind.DELETE:
             raise ValueError("not a step")
-        flags, size = _DELETE.unpack_from(self.data, self.at)
-        self.at += _DELETE.size
+        flags, size = _DELETE.unpack_from(self.data, self.offset)
+        self.offset += _DELETE.size
         key = self.key(size)
-        return EtcdDelete(key, self.sized(), flags)
+        return EtcdDelete(key, self.read_prefixed_bytes(), flags)
 
-    def range(self) -> EtcdRange:
+    def read_range(self) -> EtcdRange:
         """Reads a range."""
         flags, revision, limit, mod, mod_max, create, create_max, size = _RANGE.unpack_from(
-            self.data, self.at
+            self.data, self.offset
         )
-        self.at += _RANGE.size
+        self.offset += _RANGE.size
         key = self.key(size)
-        made: EtcdRange = tuple.__new__(
-            EtcdRange, (key, self.sized(), revision, limit, flags, mod, mod_max, create, create_max)
+        request: EtcdRange = tuple.__new__(
+            EtcdRange,
+            (key, self.read_prefixed_bytes(), revision, limit, flags, mod, mod_max, create, create_max),
         )
-        return made
+        return request
 
     def end(self) -> None:
         """Raises ValueError if unread bytes remain."""
-        if self.at != len(self.data):
+        if self.offset != len(self.data):
             raise ValueError("something follows a request")
 
 
@@ -420,7 +423,7 @@ MALFORMED: Final = (ValueError, IndexError, struct.error)
 def decode_transaction(data: bytes) -> EtcdTransaction:
     """Decodes a transaction. Raises one of :data:`MALFORMED`, or :class:`Refused`."""
     reader = _Reader(data)
-    transaction = reader.transaction(WIDTH_MAX)
+    transaction = reader.read_transaction(WIDTH_MAX)
     reader.end()
     return transaction
 
@@ -428,11 +431,11 @@ def decode_transaction(data: bytes) -> EtcdTransaction:
 def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
     """Decodes a large transaction and the verdicts that follow it. Raises like :func:`decode_transaction`."""
     reader = _Reader(data)
-    reader.left = LARGE_STEPS_MAX
-    transaction = reader.transaction(WIDTH_MAX)
+    reader.steps_left = LARGE_STEPS_MAX
+    transaction = reader.read_transaction(WIDTH_MAX)
     verdicts: list[bytes] = []
-    while reader.at < len(data) and len(verdicts) < LARGE_STEPS_MAX:
-        verdicts.append(reader.sized())
+    while reader.offset < len(data) and len(verdicts) < LARGE_STEPS_MAX:
+        verdicts.append(reader.read_prefixed_bytes())
     reader.end()
     return transaction, verdicts
 
@@ -440,13 +443,13 @@ def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
 def decode_put(data: bytes) -> tuple[bytes, bytes, int] | None:
     """Returns key, value and lease of a transaction that is a single put without flags, as most are; None for
     any other, and for a malformed one."""
-    if data[:8] != _ONE_PUT or len(data) < _PUT_KEY_AT:
+    if data[:8] != _ONE_PUT or len(data) < _PUT_KEY_OFFSET:
         return None
     lease, size = _PUT_REST.unpack_from(data, 8)
-    value_at = _PUT_KEY_AT + size + 4
-    if len(data) < value_at or U32.unpack_from(data, value_at - 4)[0] != len(data) - value_at:
+    value_offset = _PUT_KEY_OFFSET + size + 4
+    if len(data) < value_offset or U32.unpack_from(data, value_offset - 4)[0] != len(data) - value_offset:
         return None
-    return data[_PUT_KEY_AT : value_at - 4], data[value_at:], lease
+    return data[_PUT_KEY_OFFSET : value_offset - 4], data[value_offset:], lease
 
 
 def has_put(transaction: EtcdTransaction) -> bool:
@@ -461,15 +464,15 @@ def has_put(transaction: EtcdTransaction) -> bool:
 def decode_range(data: bytes) -> EtcdRange:
     """Decodes a range. Raises one of :data:`MALFORMED`."""
     reader = _Reader(data)
-    asked = reader.range()
+    request = reader.read_range()
     reader.end()
-    return asked
+    return request
 
 
 def decode_keys(data: bytes, count: int) -> list[bytes]:
     """Decodes ``count`` keys from the output of :func:`encode_keys`. Raises one of :data:`MALFORMED`."""
     reader = _Reader(data)
-    keys = [reader.sized() for _ in range(count)]
+    keys = [reader.read_prefixed_bytes() for _ in range(count)]
     reader.end()
     return keys
 
@@ -477,38 +480,42 @@ def decode_keys(data: bytes, count: int) -> list[bytes]:
 # --- Answers ----------------------------------------------------------------------------------------------
 
 
-def decode_entries(data: bytes, at: int = 0) -> tuple[EtcdEntry, ...]:
-    """Decodes the entries from ``at`` to the end: each has ``HEAD``, key and value."""
+def decode_entries(data: bytes, offset: int = 0) -> tuple[EtcdEntry, ...]:
+    """Decodes the entries from ``offset`` to the end: each has ``HEAD``, key and value."""
     entries: list[EtcdEntry] = []
     end = len(data)
-    while at < end:
-        mod, create, version, lease = HEAD.unpack_from(data, at)
-        key_at = at + HEAD.size + 4
-        value_at = key_at + U32.unpack_from(data, key_at - 4)[0] + 4
-        at = value_at + U32.unpack_from(data, value_at - 4)[0]
-        entries.append(EtcdEntry(data[key_at : value_at - 4], data[value_at:at], mod, create, version, lease))
+    while offset < end:
+        mod, create, version, lease = HEAD.unpack_from(data, offset)
+        key_offset = offset + HEAD.size + 4
+        value_offset = key_offset + U32.unpack_from(data, key_offset - 4)[0] + 4
+        offset = value_offset + U32.unpack_from(data, value_offset - 4)[0]
+        entries.append(
+            EtcdEntry(
+                data[key_offset : value_offset - 4], data[value_offset:offset], mod, create, version, lease
+            )
+        )
     return tuple(entries)
 
 
-def decode_page(data: bytes, at: int = 0) -> EtcdPage:
-    """Decodes a page from ``at`` to the end."""
-    count, more = PAGE.unpack_from(data, at)
-    entries = decode_entries(data, at + PAGE.size)
-    after = entries[-1].key if entries and more & More.FOLLOWS else b""
-    if more & More.MARKED:
+def decode_page(data: bytes, offset: int = 0) -> EtcdPage:
+    """Decodes a page from ``offset`` to the end."""
+    count, page_flags = PAGE.unpack_from(data, offset)
+    entries = decode_entries(data, offset + PAGE.size)
+    after = entries[-1].key if entries and page_flags & PageFlag.FOLLOWS else b""
+    if page_flags & PageFlag.MARKED:
         entries = entries[:-1]
-    return EtcdPage(entries, count, not more & More.UNCOUNTED, after)
+    return EtcdPage(entries, count, not page_flags & PageFlag.UNCOUNTED, after)
 
 
-def decode_outcome(transaction: EtcdTransaction, data: bytes, at: int = 0) -> EtcdOutcome:
-    """Decodes the outcome of a transaction, from ``at`` on."""
-    held, count = _OUTCOME.unpack_from(data, at)
-    at += _OUTCOME.size
+def decode_outcome(transaction: EtcdTransaction, data: bytes, offset: int = 0) -> EtcdOutcome:
+    """Decodes the outcome of a transaction, from ``offset`` on."""
+    held, count = _OUTCOME.unpack_from(data, offset)
+    offset += _OUTCOME.size
     results: list[Any] = []
     for step in transaction.then if held else transaction.otherwise:
-        start = at + 4
-        at = start + U32.unpack_from(data, at)[0]
-        results.append(_decode_result(step, data[start:at]))
+        start = offset + 4
+        offset = start + U32.unpack_from(data, offset)[0]
+        results.append(_decode_result(step, data[start:offset]))
     if len(results) != count:
         raise ValueError("the outcome of another transaction")
     return EtcdOutcome(bool(held), tuple(results))
@@ -537,14 +544,16 @@ def has_changed(result: Any) -> bool:
     return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
 
 
-def rest_of(asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:
+def next_page_request(request: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:
     """Returns the request for the page after ``page``, at the ``revision`` of the first page. Returns None if
     nothing follows or the limit is reached."""
-    left = asked.limit - len(page.entries)
-    if not page.after or (asked.limit and left <= 0):
+    entries_left = request.limit - len(page.entries)
+    if not page.after or (request.limit and entries_left <= 0):
         return None
-    rest = asked._replace(revision=revision, limit=max(0, left), flags=asked.flags | EtcdFlag.UNCOUNTED)
-    if asked.flags & EtcdFlag.REVERSE:
+    rest = request._replace(
+        revision=revision, limit=max(0, entries_left), flags=request.flags | EtcdFlag.UNCOUNTED
+    )
+    if request.flags & EtcdFlag.REVERSE:
         return rest._replace(range_end=page.after)
     return rest._replace(key=page.after + b"\x00")
 

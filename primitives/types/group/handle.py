@@ -20,12 +20,19 @@ from quorate.primitives.errors import (
     SessionLost,
     TooLarge,
 )
-from quorate.primitives.handles.gathering import not_in_transactions
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
+from quorate.primitives.handles.gathering import refuse_in_transaction
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    InterruptProtected,
+    Lease,
+    ReadLevel,
+    run_concurrently,
+)
 from quorate.primitives.handles.holding import Held
-from quorate.primitives.handles.keeping import Keeping
-from quorate.primitives.handles.lasting import PATIENCE, Patience, outlast
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.keeping import MaintainedBlock
+from quorate.primitives.handles.lasting import PATIENCE, Patience, retry_transient
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -36,20 +43,20 @@ from quorate.primitives.types.group.machine import (
     JOINED,
     LEFT,
     LOST,
+    MEMBER_HEADER,
     RECEIVED,
-    SHOWN,
     UPDATED,
     GroupMachine,
     Op,
     QueryOp,
-    acknowledged,
+    decode_acknowledgement,
 )
-from quorate.primitives.types.map.handle_cached import CachedMap, Caching
+from quorate.primitives.types.map.handle_cached import CacheContext, CachedMap
 from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 M = TypeVar("M", default=Any)
 """The type of messages."""
@@ -100,21 +107,27 @@ class Reply(Generic[R]):
     """The member's reply, None unless it gave one."""
 
 
-def _member(codec: Codec, content: bytes) -> Member:
-    _revision, token, session, is_lost, length = SHOWN.unpack_from(content)
-    at = SHOWN.size + length
-    return Member(read_key(content[SHOWN.size : at]), codec.read(content[at:]), session, token, is_lost)
+def _decode_member(codec: Codec, content: bytes) -> Member:
+    _revision, token, session, is_lost, length = MEMBER_HEADER.unpack_from(content)
+    metadata_offset = MEMBER_HEADER.size + length
+    return Member(
+        read_key(content[MEMBER_HEADER.size : metadata_offset]),
+        codec.read(content[metadata_offset:]),
+        session,
+        token,
+        is_lost,
+    )
 
 
-def _listed(codec: Codec, id: bytes, content: bytes) -> tuple[Member, int]:
-    return _member(codec, content), int(U64.unpack_from(content)[0])
+def _decode_page_row(codec: Codec, id: bytes, content: bytes) -> tuple[Member, int]:
+    return _decode_member(codec, content), int(U64.unpack_from(content)[0])
 
 
-def _encode(codec: Codec, value: Any, what: str) -> bytes:
+def _encode(codec: Codec, value: Any, description: str) -> bytes:
     """Encodes metadata, a message or a reply, and checks its size. Raises TypeError or TooLarge."""
     encoded = codec.encode(value)
     if len(encoded) > DATA_BYTES_MAX:
-        raise TooLarge(f"{what} of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
+        raise TooLarge(f"{description} of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
     return encoded
 
 
@@ -151,7 +164,7 @@ class Membership(Held, Generic[V, M, R]):
         await self._update(_encode(self._group._codec, metadata, "metadata"))
 
     async def _update(self, encoded: bytes) -> None:
-        self._check(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
+        self._raise_if_ended(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
 
     @single_request(WAIT)
     async def receive(self) -> Message[M]:
@@ -161,38 +174,40 @@ class Membership(Held, Generic[V, M, R]):
         goes to another member, and a message to this member waits for it to rejoin within its grace period.
         So a message may be handled twice. A cancelled call leaves the message for the next call.
         """
-        answer = self._check(await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True))
+        answer = self._raise_if_ended(
+            await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True)
+        )
         _token, number = RECEIVED.unpack_from(answer.result)
-        return Message(number, self._group._messages.read(answer.result[RECEIVED.size :]))
+        return Message(number, self._group._message_codec.read(answer.result[RECEIVED.size :]))
 
     def messages(self) -> AsyncIterator[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, with ``async for``. Ends when the
         client leaves. It needs no closing."""
-        return _Messages(self)
+        return _MessageIterator(self)
 
     @single_request(WRITE)
     async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits."""
-        encoded = _encode(self._group._replies, reply, "a reply")
+        encoded = _encode(self._group._reply_codec, reply, "a reply")
         args = [self.token, message.number]
         return (await self._port.command(self._ref, Op.ACKNOWLEDGE, args, encoded)).code == Code.OK
 
-    def _check(self, answer: Answer) -> Answer:
+    def _raise_if_ended(self, answer: Answer) -> Answer:
         if answer.code != Code.OK:
             if self.lost:
                 raise SessionLost(f"the lease under which {self.id!r} was a member is lost; join again")
             raise MembershipEnded(
-                f"{self.id!r} is no member of {shown_name(self._ref.name)} any more; join again"
+                f"{self.id!r} is no member of {format_name(self._ref.name)} any more; join again"
             )
         return answer
 
 
-_ENDINGS: Final = (MembershipEnded, OutcomeUnknown, SessionClosing, SessionLost)
+_MEMBERSHIP_END_ERRORS: Final = (MembershipEnded, OutcomeUnknown, SessionClosing, SessionLost)
 """The errors of a call whose membership is over, or about to be."""
 
 
-class Registration(Taking, Generic[V, M, R]):
+class Registration(InterruptProtected, Generic[V, M, R]):
     """A member that joins again whenever its membership is lost; see :meth:`Group.register`. Its calls wait
     while it is rejoining. After the block they raise :class:`MembershipEnded`."""
 
@@ -201,10 +216,10 @@ class Registration(Taking, Generic[V, M, R]):
         "_error",
         "_grace_ms",
         "_group",
+        "_logged_error_type",
         "_membership",
         "_metadata",
         "_port",
-        "_problem",
         "_ref",
         "id",
     )
@@ -221,7 +236,7 @@ class Registration(Taking, Generic[V, M, R]):
         self._error: Exception | None = None
         """The error that has ended this registration, so that it will not join again. None while it is
         active."""
-        self._problem: type[Exception] | None = None
+        self._logged_error_type: type[Exception] | None = None
         """The last kind of error that was logged since the member joined."""
         self.id: Final = id
         """The member's id."""
@@ -237,8 +252,8 @@ class Registration(Taking, Generic[V, M, R]):
         encoded = _encode(self._group._codec, metadata, "metadata")
         membership = None
         while True:
-            membership = await self._after(membership)
-            with suppress(*_ENDINGS):
+            membership = await self._wait_for_membership(membership)
+            with suppress(*_MEMBERSHIP_END_ERRORS):
                 await membership._update(encoded)
                 self._metadata = encoded
                 if not membership.lost:
@@ -249,55 +264,57 @@ class Registration(Taking, Generic[V, M, R]):
         """Like :meth:`Membership.receive`, but continues to wait after a lost session."""
         membership = None
         while True:
-            membership = await self._after(membership)
-            with suppress(*_ENDINGS):
+            membership = await self._wait_for_membership(membership)
+            with suppress(*_MEMBERSHIP_END_ERRORS):
                 return await membership.receive()
 
     def messages(self) -> AsyncIterator[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, until the block ends."""
-        return _Messages(self)
+        return _MessageIterator(self)
 
     @single_request(WRITE)
     async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Like :meth:`Membership.acknowledge`. Also returns False if the membership that received the message
         is lost. The message may then be delivered again."""
-        membership = await self._after(None)
+        membership = await self._wait_for_membership(None)
         try:
             return await membership.acknowledge(message, reply)
-        except _ENDINGS:
+        except _MEMBERSHIP_END_ERRORS:
             return False
 
-    async def _after(self, ended: Membership[V, M, R] | None) -> Membership[V, M, R]:
+    async def _wait_for_membership(self, ended: Membership[V, M, R] | None) -> Membership[V, M, R]:
         """Waits for a membership other than ``ended``."""
-        not_in_transactions(self._port, "it may wait for its next membership: use join()")
+        refuse_in_transaction(self._port, "it may wait for its next membership: use join()")
         while self._error is None:
             if self._membership is not None and self._membership is not ended and self.is_member:
                 return self._membership
             await self._changed.wait()
         raise self._error.with_traceback(None)
 
-    async def _keep(self, ready: anyio.Event) -> None:
+    async def _keep_lease(self, ready: anyio.Event) -> None:
         try:
-            async with await self._group._join_when_free(self.id, self._grace_ms, self._metadata) as joined:
+            async with await self._group._join_when_free(
+                self.id, self._grace_ms, self._metadata
+            ) as membership:
                 if ready.is_set():
                     self._log("is a member again")
-                self._membership, self._problem = joined, None
+                self._membership, self._logged_error_type = membership, None
                 self._changed.set()
                 self._changed = anyio.Event()
                 ready.set()
                 await anyio.sleep_forever()
         except QuorateError as error:
-            if ready.is_set() and type(error) is not self._problem:
-                self._problem = type(error)
+            if ready.is_set() and type(error) is not self._logged_error_type:
+                self._logged_error_type = type(error)
                 self._log(f"is no member now: {error}")
             raise
 
-    def _log(self, news: str) -> None:
-        self._port._warn(f"{self.id!r} of group {self._group.name!r} {news}")
+    def _log(self, message: str) -> None:
+        self._port._warn(f"{self.id!r} of group {self._group.name!r} {message}")
 
-    def _end(self, error: Exception | None) -> None:
+    def _find_end_entry(self, error: Exception | None) -> None:
         self._error = error or MembershipEnded(
-            f"{self.id!r} has left {shown_name(self._ref.name)}; register again"
+            f"{self.id!r} has left {format_name(self._ref.name)}; register again"
         )
         self._changed.set()
 
@@ -305,7 +322,7 @@ class Registration(Taking, Generic[V, M, R]):
         return f"<registration of {self.id!r} in {self._group.name!r}>"
 
 
-class _Messages(Taking):
+class _MessageIterator(InterruptProtected):
     """An async iterator over the messages to a member. Unlike a generator, it needs no closing, so a loop can
     be left at any time."""
 
@@ -317,22 +334,22 @@ class _Messages(Taking):
     def __init__(self, membership: Membership | Registration) -> None:
         self._membership: Final = membership
 
-    def __aiter__(self) -> _Messages:
+    def __aiter__(self) -> _MessageIterator:
         return self
 
     async def __anext__(self) -> Message:
         try:
-            return await outlast(self._membership.receive)
+            return await retry_transient(self._membership.receive)
         except MembershipEnded:
             raise StopAsyncIteration from None
 
 
-def _events(codec: Codec) -> EventShape:
+def _build_event_shape(codec: Codec) -> EventShape:
     return EventShape(
-        value=partial(_member, codec),
+        value=partial(_decode_member, codec),
         key=read_key,
         page=QueryOp.PAGE,
-        row=partial(_listed, codec),
+        row=partial(_decode_page_row, codec),
         kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
     )
 
@@ -374,10 +391,10 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     TYPE = GroupMachine.TYPE
     NAME = GroupMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _build_event_shape(PLAIN)
+    _shape = staticmethod(_build_event_shape)
 
-    __slots__ = ("_messages", "_replies")
+    __slots__ = ("_message_codec", "_reply_codec")
 
     def __init__(
         self,
@@ -391,8 +408,8 @@ class Group(WatchedHandle, Generic[V, M, R]):
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
-        self._messages: Final = codec_of(message_type)
-        self._replies: Final = codec_of(reply_type)
+        self._message_codec: Final = codec_of(message_type)
+        self._reply_codec: Final = codec_of(reply_type)
 
     @single_request(WAIT)
     async def join(
@@ -412,7 +429,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk,
         only a lost member can join, with metadata that is no larger.
         """
-        not_in_transactions(self._port, "it may wait for the id: use try_join()")
+        refuse_in_transaction(self._port, "it may wait for the id: use try_join()")
         encoded = _encode(self._codec, metadata, "metadata")
         return await self._join_when_free(id, to_ttl_ms(grace, "grace"), encoded)
 
@@ -454,29 +471,31 @@ class Group(WatchedHandle, Generic[V, M, R]):
         does. If the client is closed or loses the right to write, the block and the registration's calls
         raise that error."""
         grace_ms, encoded = to_ttl_ms(grace, "grace"), _encode(self._codec, metadata, "metadata")
-        return Keeping(lambda: Registration(self, id, grace_ms, encoded))
+        return MaintainedBlock(lambda: Registration(self, id, grace_ms, encoded))
 
     def cached(self) -> AbstractAsyncContextManager[CachedMap[Member[V]]]:
         """Keeps the members in this process, by id: ``async with group.cached() as members:``. Like
         :meth:`members`, it includes lost members during their grace period. Otherwise it works like
         :meth:`Map.cached`."""
-        return Caching(self, self.watch)
+        return CacheContext(self, self.watch)
 
     @single_request(READ)
     async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
         key = encode_key(id)
         answer = await self._port.query(self._ref, QueryOp.GET, [key], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _member(self._codec, answer.result)
+        return (
+            None if answer is None or answer.code != Code.OK else _decode_member(self._codec, answer.result)
+        )
 
     def members(self, *, read: ReadLevel | None = None) -> AsyncIterator[Member[V]]:
         """Iterates over the members by id, with ``async for``. Each page of up to 1,000 members and 256 KiB
         is read atomically."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.PAGE,
-            lambda _, row: _member(self._codec, row),
+            lambda _, row: _decode_member(self._codec, row),
             values=True,
             read=read or self._read,
         )
@@ -501,9 +520,13 @@ class Group(WatchedHandle, Generic[V, M, R]):
         received is not delivered.
         """
         answer = await self._port.command(
-            self._ref, Op.SEND, [encode_key(id)], _encode(self._messages, value, "a message"), deferred=True
+            self._ref,
+            Op.SEND,
+            [encode_key(id)],
+            _encode(self._message_codec, value, "a message"),
+            deferred=True,
         )
-        return None if answer.code != Code.OK else self._reply(answer)
+        return None if answer.code != Code.OK else self._decode_reply(answer)
 
     @single_request(WAIT)
     async def send_any(self, value: M) -> Reply[R]:
@@ -511,26 +534,28 @@ class Group(WatchedHandle, Generic[V, M, R]):
         that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
         there is no member."""
         answer = await self._port.command(
-            self._ref, Op.SEND_ANY, [], _encode(self._messages, value, "a message"), deferred=True
+            self._ref, Op.SEND_ANY, [], _encode(self._message_codec, value, "a message"), deferred=True
         )
-        return self._reply(answer)
+        return self._decode_reply(answer)
 
-    def _reply(self, answer: Answer) -> Reply[R]:
-        id, reply = acknowledged(answer.result)
-        return Reply(read_key(id), self._replies.read(reply))
+    def _decode_reply(self, answer: Answer) -> Reply[R]:
+        id, reply = decode_acknowledgement(answer.result)
+        return Reply(read_key(id), self._reply_codec.read(reply))
 
     @single_request(WAIT)
     async def send_all(self, value: M) -> list[Reply[R]]:
         """Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
         Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
         time may reach the members in different orders."""
-        not_in_transactions(self._port, "it waits for the members")
-        _encode(self._messages, value, "a message")
+        refuse_in_transaction(self._port, "it waits for the members")
+        _encode(self._message_codec, value, "a message")
         ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]
         replies: list[Reply[R]] = []
-        for at in range(0, len(ids), SENDS_MAX):
-            found = await together([partial(self.send, id, value) for id in ids[at : at + SENDS_MAX]])
-            replies += [reply for reply in found if reply is not None]
+        for start in range(0, len(ids), SENDS_MAX):
+            batch_replies = await run_concurrently(
+                [partial(self.send, id, value) for id in ids[start : start + SENDS_MAX]]
+            )
+            replies += [reply for reply in batch_replies if reply is not None]
         return replies
 
     def watch(

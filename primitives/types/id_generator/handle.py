@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
 from quorate.primitives.handles.marks import WAIT, single_request
 from quorate.primitives.public import publish
@@ -15,9 +15,9 @@ from quorate.primitives.types.id_generator.machine import BLOCK_MAX, IdGenerator
 from quorate.primitives.wire.records import U64
 
 
-def _count(n: int, what: str) -> int:
-    if not 1 <= check_int64(n, what) <= BLOCK_MAX:
-        raise ValueError(f"{what} is 1 to {BLOCK_MAX}, not {n}")
+def _check_count(n: int, argument_name: str) -> int:
+    if not 1 <= check_int64(n, argument_name) <= BLOCK_MAX:
+        raise ValueError(f"{argument_name} is 1 to {BLOCK_MAX}, not {n}")
     return n
 
 
@@ -48,7 +48,7 @@ class IdGenerator(Handle):
     TYPE = IdGeneratorMachine.TYPE
     NAME = IdGeneratorMachine.NAME
 
-    __slots__ = ("_block", "_blocks", "_is_fetching", "_left")
+    __slots__ = ("_block_size", "_blocks", "_ids_left", "_is_fetching")
 
     def __init__(
         self,
@@ -60,10 +60,10 @@ class IdGenerator(Handle):
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
-        self._block: Final = _count(block, "block")
+        self._block_size: Final = _check_count(block, "block")
         self._blocks: Final[deque[range]] = deque()
         """The unused ids of the blocks that were fetched."""
-        self._left = 0
+        self._ids_left = 0
         """The total number of unused ids in the fetched blocks."""
         self._is_fetching = False
 
@@ -73,39 +73,39 @@ class IdGenerator(Handle):
         The call that takes the middle of a block fetches the next block, so that calls of other tasks need
         not wait. If the call is cancelled, its id is not used.
         """
-        not_in_transactions(self._port, "it takes ids from a stock in the client: use take(1)")
-        if not self._left:
+        refuse_in_transaction(self._port, "it takes ids from a stock in the client: use take(1)")
+        if not self._ids_left:
             # Another task is fetching a block. Taking a single id is cheap, since the client batches such
             # calls.
             if self._is_fetching:
                 return (await self.take(1))[0]
-            await self._fetch()
+            await self._fetch_block()
         block = self._blocks[0]
-        self._left -= 1
+        self._ids_left -= 1
         if len(block) > 1:
             self._blocks[0] = block[1:]
         else:
             self._blocks.popleft()
-        if self._left == self._block // 2 and self._left and not self._is_fetching:
+        if self._ids_left == self._block_size // 2 and self._ids_left and not self._is_fetching:
             # This call already has its id. A later call that finds no ids left raises the error.
             with suppress(QuorateError):
-                await self._fetch()
+                await self._fetch_block()
         return block[0]
 
-    async def _fetch(self) -> None:
+    async def _fetch_block(self) -> None:
         self._is_fetching = True
         try:
-            block = await self.take(self._block)
+            block = await self.take(self._block_size)
         finally:
             self._is_fetching = False
         self._blocks.append(block)
-        self._left += len(block)
+        self._ids_left += len(block)
 
     @single_request(WAIT)
     async def take(self, count: int) -> range:
         """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
         before, apart from blocks that clients have fetched. Always waits for the cluster."""
-        n = _count(count, "count")
+        n = _check_count(count, "count")
         answer = await self._port.command(self._ref, Op.TAKE, [n])
         first = int(U64.unpack(answer.result)[0])
         return range(first, first + n)

@@ -8,20 +8,20 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Never, TypeVar, overload
 
 from quorate.primitives.errors import Code, Compacted
-from quorate.primitives.handles.forms import Sought
-from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.forms import SoughtValue
+from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import ReadLevel, check_revision
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
-from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
+from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, check_missing_revision
 from quorate.primitives.handles.values import PLAIN, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES
 from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
+from quorate.primitives.types.kv.handle_lease import DetachedLease, LeaseLike
 from quorate.primitives.types.kv.handle_lease import KvLease as KvLease
-from quorate.primitives.types.kv.handle_lease import Lasting, Numbered
 from quorate.primitives.types.kv.handle_lease import LeaseInfo as LeaseInfo
-from quorate.primitives.types.kv.handle_moments import completed
+from quorate.primitives.types.kv.handle_moments import complete_results
 from quorate.primitives.types.kv.handle_steps import AnyStep as AnyStep
 from quorate.primitives.types.kv.handle_steps import Check as Check
 from quorate.primitives.types.kv.handle_steps import Get as Get
@@ -30,7 +30,13 @@ from quorate.primitives.types.kv.handle_steps import KvPage as KvPage
 from quorate.primitives.types.kv.handle_steps import Put as Put
 from quorate.primitives.types.kv.handle_steps import Remove as Remove
 from quorate.primitives.types.kv.handle_steps import TransactionResult as TransactionResult
-from quorate.primitives.types.kv.handle_steps import decode_result, encode, entry_of, stored_value, value_of
+from quorate.primitives.types.kv.handle_steps import (
+    decode_entry,
+    decode_result,
+    encode,
+    stored_value,
+    value_of,
+)
 from quorate.primitives.types.kv.handle_watch import Changes, event_shape
 from quorate.primitives.types.kv.handle_watch import KeyRange as KeyRange
 from quorate.primitives.types.kv.machine import KvMachine, Op, QueryOp
@@ -132,8 +138,8 @@ class Kv(PinnedHandle[V]):
         if entry is None:
             return default
         if isinstance(entry.value, Unreadable):
-            what = f"the value of {key!r} in the key space {self.name!r}"
-            raise entry.value.named(what, "put another value, or remove the entry")
+            description = f"the value of {key!r} in the key space {self.name!r}"
+            raise entry.value.named(description, "put another value, or remove the entry")
         return entry.value
 
     @single_request(READ)
@@ -142,11 +148,11 @@ class Kv(PinnedHandle[V]):
     ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision."""
-        args = [encode_key(key), _revision(revision)]
+        args = [encode_key(key), _revision_or_zero(revision)]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None:
-            refuse_revision_of_missing(self._ref, revision)
-        return None if answer is None or answer.code != Code.OK else entry_of(self._codec, answer.result)
+            check_missing_revision(self._ref, revision)
+        return None if answer is None or answer.code != Code.OK else decode_entry(self._codec, answer.result)
 
     @single_request(READ)
     async def contains(self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None) -> bool:
@@ -154,20 +160,20 @@ class Kv(PinnedHandle[V]):
         return await self.entry(key, revision=revision, read=read) is not None
 
     @single_request(WRITE)
-    async def put(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> int:
+    async def put(self, key: Key, value: V, *, lease: LeaseLike | int | None = None) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
         ended."""
         return (await self.transact([], [Put(key, value, lease)])).revision
 
     @single_request(WRITE)
-    async def put_if_absent(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> bool:
+    async def put_if_absent(self, key: Key, value: V, *, lease: LeaseLike | int | None = None) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return (await self.transact([Check(key, exists=False)], [Put(key, value, lease)])).held
 
     @single_request(WRITE)
     async def replace(
-        self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None
+        self, key: Key, value: V, *, revision: int, lease: LeaseLike | int | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return (await self.transact([Check(key, revision=revision)], [Put(key, value, lease)])).held
@@ -195,33 +201,37 @@ class Kv(PinnedHandle[V]):
 
             await kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
-        for given in (checks, then, otherwise):
-            if isinstance(given, (Check, AnyStep)):
-                raise TypeError(f"checks and steps come in lists: [{given!r}]")
-        first, last = tuple(then), tuple(otherwise)
-        wrong = next((step for step in (*first, *last) if not isinstance(step, AnyStep)), None)
-        if wrong is not None:
-            raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(wrong).__name__}")
-        expecting = [(check, await self._expected(check)) for check in checks]
-        args, body = encode(self._codec, expecting, first, last)
+        for argument in (checks, then, otherwise):
+            if isinstance(argument, (Check, AnyStep)):
+                raise TypeError(f"checks and steps come in lists: [{argument!r}]")
+        then_steps, otherwise_steps = tuple(then), tuple(otherwise)
+        invalid_step = next(
+            (step for step in (*then_steps, *otherwise_steps) if not isinstance(step, AnyStep)), None
+        )
+        if invalid_step is not None:
+            raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(invalid_step).__name__}")
+        checks_with_values = [(check, await self._encode_expected(check)) for check in checks]
+        args, body = encode(self._codec, checks_with_values, then_steps, otherwise_steps)
         answer = await self._port.command(self._ref, Op.TRANSACT, args, body)
-        held, results = await completed(self._port, self._ref, args, body, answer)
-        decoded = map(partial(decode_result, self._codec), first if held else last, results)
+        held, results = await complete_results(self._port, self._ref, args, body, answer)
+        decoded = map(partial(decode_result, self._codec), then_steps if held else otherwise_steps, results)
         return TransactionResult(held, answer.revision, tuple(decoded))
 
-    async def _expected(self, check: Check) -> bytes:
+    async def _encode_expected(self, check: Check) -> bytes:
         """Returns the encoded value that a check expects, or ``b""`` if it expects none. If the entry stores
         an equal value in another encoding, returns the stored bytes instead."""
         if not isinstance(check, Check):
             raise TypeError(f"a check is a quorate.Check, not {type(check).__name__}")
         if check.value is ...:
             return b""
-        sought = Sought(self._codec, check.value)
+        sought = SoughtValue(self._codec, check.value)
         # Read the stored encoding first. A retry is not possible, since a failed check runs the `otherwise`
         # steps.
         if sought.has_forms:
             args = [encode_key(check.key), 0]
-            answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
+            answer = await call_outside_transaction(
+                self._port, lambda: self._port.query(self._ref, QueryOp.GET, args)
+            )
             if answer is not None and answer.code == Code.OK:
                 stored = stored_value(answer.result)
                 return stored if sought.matches(stored) else sought.encoded
@@ -246,7 +256,9 @@ class Kv(PinnedHandle[V]):
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
         bounds = Bounds.between(start, end)
-        return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
+        return Items(
+            self._range(self._decode_item, bounds, revision, limit=limit, reverse=reverse, read=read)
+        )
 
     def prefix(
         self,
@@ -260,7 +272,9 @@ class Kv(PinnedHandle[V]):
         """Iterates over the entries whose keys begin with ``prefix`` and have the same type as ``prefix``,
         like :meth:`range`."""
         bounds = Bounds.with_prefix(prefix)
-        return Items(self._range(self._item, bounds, revision, limit=limit, reverse=reverse, read=read))
+        return Items(
+            self._range(self._decode_item, bounds, revision, limit=limit, reverse=reverse, read=read)
+        )
 
     def pages(
         self,
@@ -275,9 +289,9 @@ class Kv(PinnedHandle[V]):
     ) -> AsyncIterator[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
-        bounds = Bounds.chosen(start, end, prefix)
+        bounds = Bounds.from_options(start, end, prefix)
         return self._range(
-            lambda key, row: (read_key(key), entry_of(self._codec, row)),
+            lambda key, row: (read_key(key), decode_entry(self._codec, row)),
             bounds,
             revision,
             limit=limit,
@@ -295,12 +309,12 @@ class Kv(PinnedHandle[V]):
         """Iterates over the keys in order; see :meth:`range`."""
         return Items(self._range(lambda key, _: read_key(key), Bounds(), revision, read=read, values=False))
 
-    def _item(self, key: bytes, row: bytes) -> tuple[Key, V]:
+    def _decode_item(self, key: bytes, row: bytes) -> tuple[Key, V]:
         return read_key(key), value_of(self._codec, row)
 
     def _range(
         self,
-        made: Callable[[bytes, bytes], T],
+        decode_row: Callable[[bytes, bytes], T],
         bounds: Bounds,
         revision: int | None,
         *,
@@ -312,13 +326,13 @@ class Kv(PinnedHandle[V]):
         return Ranges(
             self._port,
             self._ref,
-            made,
+            decode_row,
             bounds,
             values=values,
             limit=limit,
             reverse=reverse,
             read=read or self._read,
-            revision=_revision(revision),
+            revision=_revision_or_zero(revision),
         )
 
     async def size(
@@ -332,25 +346,25 @@ class Kv(PinnedHandle[V]):
     ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
-        bounds, at = Bounds.chosen(start, end, prefix), _revision(revision)
-        for _ in range(0 if at else _ATTEMPTS_MAX - 1):
+        bounds, fixed_revision = Bounds.from_options(start, end, prefix), _revision_or_zero(revision)
+        for _ in range(0 if fixed_revision else _ATTEMPTS_MAX - 1):
             # A compaction has removed the revision that was being counted, so start again at the current one.
             with suppress(Compacted):
                 return await self._count(bounds, revision, read)
         return await self._count(bounds, revision, read)
 
     async def _count(self, bounds: Bounds, revision: int | None, read: ReadLevel | None) -> int:
-        begin, at, total = bounds.start, revision or 0, 0
+        start_key, read_revision, total = bounds.start, revision or 0, 0
         while True:
             answer = await self._port.query(
-                self._ref, QueryOp.SIZE, [begin, bounds.end, at], read=read or self._read
+                self._ref, QueryOp.SIZE, [start_key, bounds.end, read_revision], read=read or self._read
             )
             if answer is None:
-                refuse_revision_of_missing(self._ref, revision)
+                check_missing_revision(self._ref, revision)
                 return 0
             total += int(U64.unpack_from(answer.result)[0])
-            begin, at = answer.result[U64.size :], at or answer.revision
-            if not begin:  # Nothing is left to count.
+            start_key, read_revision = answer.result[U64.size :], read_revision or answer.revision
+            if not start_key:  # Nothing is left to count.
                 return total
 
     async def remove_range(
@@ -361,7 +375,7 @@ class Kv(PinnedHandle[V]):
         :meth:`clear`.
 
         Watches report up to eight entries one by one, and more of them as one ``range_removed`` event."""
-        Bounds.to_remove(start, end, prefix)
+        Bounds.for_removal(start, end, prefix)
         result = await self.transact([], [Remove(start=start, end=end, prefix=prefix)])
         return result.results[0] is True
 
@@ -383,16 +397,16 @@ class Kv(PinnedHandle[V]):
         meanwhile."""
         ttl_ms = to_ttl_ms(ttl)
         answer = await self._port.command(self._ref, Op.GRANT, [ttl_ms], deferred=not ttl_ms)
-        held = Lasting() if ttl_ms else self._port.lease(self._ref)
-        return KvLease(self._port, self._ref, int(U64.unpack(answer.result)[0]), held)
+        client_lease = DetachedLease() if ttl_ms else self._port.lease(self._ref)
+        return KvLease(self._port, self._ref, int(U64.unpack(answer.result)[0]), client_lease)
 
     def lease(self, number: int) -> KvLease:
         """Returns the lease with that number, which any client may have been granted. Does no I/O."""
-        return KvLease(self._port, self._ref, check_revision(number, "lease"), Lasting())
+        return KvLease(self._port, self._ref, check_revision(number, "lease"), DetachedLease())
 
     def leases(self, *, read: ReadLevel | None = None) -> AsyncIterator[int]:
         """Iterates over the numbers of all leases, oldest first."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.LEASES,
@@ -420,7 +434,7 @@ class Kv(PinnedHandle[V]):
         answer = await self._port.query(self._ref, QueryOp.OLDEST, [], read=read or self._read)
         if answer is None:
             return KvHistory(0, 0, None)
-        oldest, kept_ms = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
+        oldest, kept_ms = (int(U64.unpack_from(answer.result, offset)[0]) for offset in (0, U64.size))
         return KvHistory(oldest, answer.revision, kept_ms / 1000 if kept_ms else None)
 
     def watch(
@@ -460,7 +474,7 @@ class Kv(PinnedHandle[V]):
         )
 
 
-def _revision(revision: int | None) -> int:
+def _revision_or_zero(revision: int | None) -> int:
     """Checks a revision for a query, and converts None to 0, which means the current state."""
     return 0 if revision is None else check_revision(revision)
 

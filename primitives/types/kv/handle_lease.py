@@ -8,21 +8,21 @@ from types import TracebackType
 from typing import NamedTuple, Protocol
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
 from quorate.primitives.handles.holding import Held
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, single_request
 from quorate.primitives.public import publish
 from quorate.primitives.types.etcd.handle_lease_endings import wait_for_kv_lease
 from quorate.primitives.types.kv.machine import Op, QueryOp
-from quorate.primitives.types.kv.machine_leases import WHOLE
+from quorate.primitives.types.kv.machine_leases import ALL_REMOVED
 from quorate.primitives.wire.codec import Key, read_key
 from quorate.primitives.wire.records import U64, Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 
-class Numbered(Protocol):
+class LeaseLike(Protocol):
     """Any object that identifies a lease by its number: a :class:`KvLease` of the async or the blocking
     client."""
 
@@ -31,7 +31,7 @@ class Numbered(Protocol):
         """The lease's number."""
 
 
-def number_of(lease: Numbered | int | None) -> int:
+def number_of(lease: LeaseLike | int | None) -> int:
     """Returns the number of a lease, given as a lease object or as an int, and 0 for None. Raises TypeError
     for anything else."""
     if lease is None:
@@ -52,7 +52,7 @@ class LeaseInfo(NamedTuple):
     lease has no time to live."""
 
 
-class Lasting:
+class DetachedLease:
     """A stand-in for the client's session lease, used by a :class:`KvLease` that does not end with this
     client's session."""
 
@@ -78,13 +78,13 @@ class Lasting:
         """Returns 0, because no remaining time is certain without asking the cluster."""
         return 0.0
 
-    def guard(self, scope: Cancellable) -> Lasting:
+    def guard(self, scope: Cancellable) -> DetachedLease:
         """Registers ``scope``, which is cancelled when a call finds that the lease has ended. Returns this
         object, as a context manager."""
         self._scope = scope
         return self
 
-    def __enter__(self) -> Lasting:
+    def __enter__(self) -> DetachedLease:
         if self.lost:
             self.end()
         return self
@@ -135,7 +135,7 @@ class KvLease(Held):
         """Starts the time to live again. Returns False if the lease has ended. A lease without a time to live
         needs no renewal."""
         answer = await self._port.command(self._ref, Op.RENEW, [self.token])
-        if answer.code != Code.OK and isinstance(self._lease, Lasting):
+        if answer.code != Code.OK and isinstance(self._lease, DetachedLease):
             self._lease.end()
         return answer.code == Code.OK
 
@@ -146,9 +146,9 @@ class KvLease(Held):
 
     async def _send_release(self) -> Answer:
         answer = await self._port.command(self._ref, Op.REVOKE, [self.token], carry_on=True)
-        if answer.result != WHOLE:
+        if answer.result != ALL_REMOVED:
             query = partial(self._port.query, self._ref, read=LINEARIZABLE)
-            await beforehand(self._port, partial(wait_for_kv_lease, query, self.token))
+            await call_outside_transaction(self._port, partial(wait_for_kv_lease, query, self.token))
         return answer
 
     @single_request(READ)
@@ -157,12 +157,12 @@ class KvLease(Held):
         answer = await self._port.query(self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE)
         if answer is None or answer.code != Code.OK:
             return None
-        ttl_ms, left_ms = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
+        ttl_ms, left_ms = (int(U64.unpack_from(answer.result, offset)[0]) for offset in (0, U64.size))
         return LeaseInfo(ttl_ms / 1000, min(left_ms, ttl_ms) / 1000) if ttl_ms else LeaseInfo(None, None)
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the keys of the entries that end with the lease, in order, with ``async for``."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.LEASE_KEYS,
@@ -173,7 +173,7 @@ class KvLease(Held):
         )
 
     def __repr__(self) -> str:
-        return f"<lease {self.token} of {shown_name(self._ref.name)}, {self.state}>"
+        return f"<lease {self.token} of {format_name(self._ref.name)}, {self.state}>"
 
 
 publish(KvLease, LeaseInfo)

@@ -12,32 +12,35 @@ from quorate.primitives.handles.ranges import Bounds
 from quorate.primitives.handles.values import Codec
 from quorate.primitives.public import publish
 from quorate.primitives.types.kv.handle_entry import KvEntry as KvEntry
-from quorate.primitives.types.kv.handle_lease import Numbered, number_of
+from quorate.primitives.types.kv.handle_lease import LeaseLike, number_of
 from quorate.primitives.types.kv.machine import HEAD, READ_MAX, STEPS_MAX, Step
 from quorate.primitives.wire.codec import Key, Value, encode_key, read_key
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import U32, U64
 
-BEYOND: Final = b"\xff"
+AFTER_ALL_KEYS: Final = b"\xff"
 """A range end that sorts after all keys. It stands for an open end, since a step on a range must have an
 end."""
 
 
-def entry_of(codec: Codec, shown: bytes) -> KvEntry:
+def decode_entry(codec: Codec, encoded_entry: bytes) -> KvEntry:
     """Decodes an entry from the format of the state machine's answers."""
-    (revision,), (created, changes, lease) = U64.unpack_from(shown), HEAD.unpack_from(shown, U64.size)
-    return KvEntry(value_of(codec, shown), revision, created, changes, lease or None)
+    (revision,), (created, changes, lease) = (
+        U64.unpack_from(encoded_entry),
+        HEAD.unpack_from(encoded_entry, U64.size),
+    )
+    return KvEntry(value_of(codec, encoded_entry), revision, created, changes, lease or None)
 
 
-def value_of(codec: Codec, shown: bytes) -> Any:
+def value_of(codec: Codec, encoded_entry: bytes) -> Any:
     """Decodes the value of an entry that is in the format of the state machine's answers."""
-    return codec.read(stored_value(shown))
+    return codec.read(stored_value(encoded_entry))
 
 
-def stored_value(shown: bytes) -> bytes:
+def stored_value(encoded_entry: bytes) -> bytes:
     """Returns the stored bytes of an encoded entry's value, without decoding them."""
-    return shown[U64.size + HEAD.size :]
+    return encoded_entry[U64.size + HEAD.size :]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +75,7 @@ class Check:
     """The revision at which the entry was created."""
     changes: int | None = None
     """How often the entry was set since it was created."""
-    lease: Numbered | int | None = None
+    lease: LeaseLike | int | None = None
     """The entry's lease, or 0 for an entry without a lease."""
     relation: Literal["=", "!=", "<", ">"] = "="
 
@@ -90,7 +93,7 @@ class Put(AnyStep):
 
     key: Key
     value: Value
-    lease: Numbered | int | None = None
+    lease: LeaseLike | int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +134,7 @@ class TransactionResult:
         return self.held
 
 
-Encoded = tuple[int, bytes, bytes, int, bytes]
+EncodedStep = tuple[int, bytes, bytes, int, bytes]
 """Kind, key, end, number and value of a step; see ``machine.Step``."""
 _RELATIONS: Final = ("=", "!=", "<", ">")
 
@@ -154,35 +157,35 @@ def encode(
     return args, body
 
 
-def _encode_check(check: Check, expected: bytes) -> list[Encoded]:
+def _encode_check(check: Check, expected: bytes) -> list[EncodedStep]:
     if check.relation not in _RELATIONS:
         raise ValueError(f"relation is =, !=, < or >, not {check.relation!r}")
     key, relation = encode_key(check.key), _RELATIONS.index(check.relation)
-    found: list[Encoded] = []
+    conditions: list[EncodedStep] = []
     if check.exists is not None:
-        found.append((Step.CREATED + (3 if check.exists else 0), key, b"", 0, b""))
+        conditions.append((Step.CREATED + (3 if check.exists else 0), key, b"", 0, b""))
     if check.value is not ...:
         if relation > 1:
             raise ValueError(f"a value is = or != another one, not {check.relation}")
-        found.append((Step.EQUAL + relation, key, b"", 0, expected))
+        conditions.append((Step.EQUAL + relation, key, b"", 0, expected))
     for kind, name in ((Step.REVISION, "revision"), (Step.CREATED, "created"), (Step.CHANGES, "changes")):
         number = getattr(check, name)
         if number is not None:
-            found.append((kind + relation, key, b"", check_revision(number, name), b""))
+            conditions.append((kind + relation, key, b"", check_revision(number, name), b""))
     if check.lease is not None:
-        found.append((Step.LEASE + relation, key, b"", number_of(check.lease), b""))
-    if not found:
+        conditions.append((Step.LEASE + relation, key, b"", number_of(check.lease), b""))
+    if not conditions:
         raise ValueError(f"{check!r} says nothing: give exists, value, revision, created, changes or lease")
-    return found
+    return conditions
 
 
-def _encode_step(codec: Codec, step: AnyStep) -> Encoded:
+def _encode_step(codec: Codec, step: AnyStep) -> EncodedStep:
     if isinstance(step, Put):
         return Step.PUT, encode_key(step.key), b"", number_of(step.lease), codec.encode(step.value)
     if not isinstance(step, Remove | Get):
         raise TypeError(f"{step!r} is no step of its own")
     kind = Step.DELETE if isinstance(step, Remove) else Step.GET
-    bounds = Bounds.chosen(step.start, step.end, step.prefix)
+    bounds = Bounds.from_options(step.start, step.end, step.prefix)
     if step.key is not None:
         if bounds != Bounds():
             raise ValueError("a step is about a key or a range, not both")
@@ -192,17 +195,17 @@ def _encode_step(codec: Codec, step: AnyStep) -> Encoded:
         number = check_revision(step.limit, "limit")
         if not 1 <= number <= READ_MAX:
             raise ValueError(f"limit is 1 to {READ_MAX}, not {number}")
-    return kind, bounds.start, bounds.end or BEYOND, number, b""
+    return kind, bounds.start, bounds.end or AFTER_ALL_KEYS, number, b""
 
 
-def results_of(result: bytes) -> tuple[bool, list[bytes]]:
+def split_results(result: bytes) -> tuple[bool, list[bytes]]:
     """Splits the answer to a transaction: whether the checks held, and the result of each step that ran."""
     results: list[bytes] = []
-    at = 1
-    while at < len(result):
-        end = at + U32.size + U32.unpack_from(result, at)[0]
-        results.append(result[at + U32.size : end])
-        at = end
+    offset = 1
+    while offset < len(result):
+        end = offset + U32.size + U32.unpack_from(result, offset)[0]
+        results.append(result[offset + U32.size : end])
+        offset = end
     return result[:1] == b"\x01", results
 
 
@@ -212,10 +215,10 @@ def decode_result(codec: Codec, step: AnyStep, data: bytes) -> Any:
         return None
     if isinstance(step, Remove):
         return bool(data)
-    rows, more = decode_page(data)
+    rows, has_more = decode_page(data)
     if isinstance(step, Get) and step.key is not None:
-        return entry_of(codec, rows[0][1]) if rows else None
-    return KvPage(tuple([(read_key(key), entry_of(codec, row)) for key, row in rows]), more)
+        return decode_entry(codec, rows[0][1]) if rows else None
+    return KvPage(tuple([(read_key(key), decode_entry(codec, row)) for key, row in rows]), has_more)
 
 
 publish(AnyStep, Check, Get, KvPage, Put, Remove, TransactionResult)

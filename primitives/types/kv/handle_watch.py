@@ -9,18 +9,23 @@ from typing import Any, Final
 
 from quorate.primitives.errors import BadPosition, Compacted
 from quorate.primitives.handles.handle import ClientPort
-from quorate.primitives.handles.ranges import refuse_revision_of_missing
+from quorate.primitives.handles.ranges import check_missing_revision
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import Codec
 from quorate.primitives.handles.watch import EventShape, StreamEvent, WatchPort
 from quorate.primitives.public import publish
-from quorate.primitives.replicated.versions import RANGE_REMOVED, lost, lost_text, read_range
+from quorate.primitives.replicated.versions import (
+    RANGE_REMOVED,
+    decode_range,
+    find_lost_gap,
+    format_lost_error,
+)
 from quorate.primitives.types.kv.handle_steps import value_of
 from quorate.primitives.types.kv.machine import HEAD, QueryOp
 from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,28 +39,28 @@ class KeyRange:
 
     def __contains__(self, key: Key) -> bool:
         """Returns whether the range has the key."""
-        data = encode_key(key)
-        return (self.start is None or encode_key(self.start) <= data) and (
-            self.end is None or data < encode_key(self.end)
+        encoded_key = encode_key(key)
+        return (self.start is None or encode_key(self.start) <= encoded_key) and (
+            self.end is None or encoded_key < encode_key(self.end)
         )
 
 
-_BEHIND_TEXT: Final = bytes((encode_key("")[0] + 1,))
+_AFTER_TEXT_KEYS: Final = bytes((encode_key("")[0] + 1,))
 """A bound that sorts after all encoded keys, since text keys are the last type in key order."""
 
 
-def _changed(codec: Codec, data: bytes) -> Any:
+def _decode_event_value(codec: Codec, data: bytes) -> Any:
     """Decodes the content of an event: the entry's new value, or the :class:`KeyRange` that was removed."""
     if HEAD.unpack_from(data)[1]:  # The change count is at least 1 for an entry, and 0 for a removed range.
         return codec.read(data[HEAD.size :])
-    start, end = read_range(data[HEAD.size :])
-    return KeyRange(read_key(start) if start else None, read_key(end) if end < _BEHIND_TEXT else None)
+    start, end = decode_range(data[HEAD.size :])
+    return KeyRange(read_key(start) if start else None, read_key(end) if end < _AFTER_TEXT_KEYS else None)
 
 
 def event_shape(codec: Codec) -> EventShape:
     """Returns how to decode the events of a key space."""
     return EventShape(
-        value=partial(_changed, codec),
+        value=partial(_decode_event_value, codec),
         key=read_key,
         kinds={RANGE_REMOVED: "range_removed"},
         page=QueryOp.PAGE,
@@ -84,8 +89,8 @@ class Changes:
         return self._stream.existed
 
     @property
-    def is_here(self) -> bool:
-        return self._stream.is_here
+    def is_in_client_thread(self) -> bool:
+        return self._stream.is_in_client_thread
 
     @property
     def position(self) -> Position | None:
@@ -93,17 +98,17 @@ class Changes:
 
     async def __aenter__(self) -> Changes:
         if self._revision is not None:
-            now = await self._port.position(self._ref)
-            if now is None:
-                refuse_revision_of_missing(self._ref, self._revision)
+            current_position = await self._port.position(self._ref)
+            if current_position is None:
+                check_missing_revision(self._ref, self._revision)
             else:
-                if 0 < self._revision < now.primitive.revision:
+                if 0 < self._revision < current_position.primitive.revision:
                     raise BadPosition(
-                        f"{shown_name(self._ref.name)} was created after revision {self._revision}: it was"
+                        f"{format_name(self._ref.name)} was created after revision {self._revision}: it was"
                         " deleted meanwhile; start without a revision"
                     )
                 await self._check_lost(self._revision)
-                after = Position.at(now.cluster, now.primitive, [self._revision])
+                after = Position.at(current_position.cluster, current_position.primitive, [self._revision])
                 self._stream = self._port.watch(self._ref, **{**self._options, "after": after})
         await self._stream.__aenter__()
         return self
@@ -111,9 +116,9 @@ class Changes:
     async def _check_lost(self, revision: int) -> None:
         """Raises Compacted if the cluster has lost the revision."""
         answer = await self._port.query(self._ref, QueryOp.OLDEST, [])
-        last = None if answer is None else lost(answer.result[2 * U64.size :], revision)
-        if last is not None:
-            raise Compacted(lost_text(revision, last))
+        last_surviving = None if answer is None else find_lost_gap(answer.result[2 * U64.size :], revision)
+        if last_surviving is not None:
+            raise Compacted(format_lost_error(revision, last_surviving))
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -122,20 +127,20 @@ class Changes:
 
     def pop(self) -> StreamEvent | None:
         while (event := self._stream.pop()) is not None:
-            if self._concerns(event):
+            if self._is_relevant(event):
                 return event
         return None
 
     async def next(self) -> StreamEvent:
-        while not self._concerns(event := await self._stream.next()):
+        while not self._is_relevant(event := await self._stream.next()):
             pass
         return event
 
-    def _concerns(self, event: StreamEvent) -> bool:
+    def _is_relevant(self, event: StreamEvent) -> bool:
         """Whether the event is about a key that is watched."""
         if event.kind != RANGE_REMOVED:
             return True
-        start, end = read_range(event.value[HEAD.size :])
+        start, end = decode_range(event.value[HEAD.size :])
         return start <= self._filter < end or (self._is_prefix and start.startswith(self._filter))
 
 

@@ -9,9 +9,9 @@ from quorate.primitives.types.latch.machine import LatchMachine, Op, QueryOp
 from quorate.primitives.wire.records import U64
 
 
-def _checked(number: int, what: str, least: int) -> int:
-    if check_int64(number, what) < least:
-        raise ValueError(f"{what} is from {least}, not {number}")
+def _check_at_least(number: int, argument_name: str, least: int) -> int:
+    if check_int64(number, argument_name) < least:
+        raise ValueError(f"{argument_name} is from {least}, not {number}")
     return number
 
 
@@ -43,7 +43,7 @@ class Latch(Handle):
     SETTING = "count"
     SETTING_DEFAULT = 1
 
-    __slots__ = ("_first",)
+    __slots__ = ("_initial_count",)
 
     def __init__(
         self,
@@ -54,15 +54,15 @@ class Latch(Handle):
         count: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        config = None if count is None else U64.pack(_checked(count, "count", 1))
+        config = None if count is None else U64.pack(_check_at_least(count, "count", 1))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
-        self._first = count or 1
+        self._initial_count = count or 1
 
     @single_request(WRITE)
     async def count_down(self, n: int = 1) -> int:
         """Lowers the count by ``n``, but not below 0, and returns what is left. At 0, all waiting calls
         return."""
-        answer = await self._port.command(self._ref, Op.COUNT_DOWN, [_checked(n, "n", 1)])
+        answer = await self._port.command(self._ref, Op.COUNT_DOWN, [_check_at_least(n, "n", 1)])
         return int(U64.unpack(answer.result)[0])
 
     @single_request(WAIT)
@@ -77,20 +77,22 @@ class Latch(Handle):
     async def count(self, *, read: ReadLevel | None = None) -> int:
         """Returns the count."""
         answer = await self._port.query(self._ref, QueryOp.COUNT, [], read=read or self._read)
-        return self._first if answer is None else int(U64.unpack(answer.result)[0])
+        return self._initial_count if answer is None else int(U64.unpack(answer.result)[0])
 
     async def configure(self, *, count: int) -> None:
         """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
         keeps its current count until then.
 
         Handles that name this value or an earlier one keep working. Needs feature level 13."""
-        await self._configure(Op.CONFIGURE, _checked(count, "count", 1))
+        await self._configure(Op.CONFIGURE, _check_at_least(count, "count", 1))
 
     @single_request(WRITE)
     async def reset(self, count: int | None = None) -> None:
         """Sets the count, by default to the initial count. Waiting calls keep waiting, unless the new count
         is 0."""
-        await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])
+        await self._port.command(
+            self._ref, Op.RESET, [] if count is None else [_check_at_least(count, "count", 0)]
+        )
 
 
 publish(Latch)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.forms import Sought
-from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.forms import SoughtValue
+from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
-from quorate.primitives.handles.many import Walk, encode_all, in_commands
+from quorate.primitives.handles.many import PartitionScan, encode_all, split_into_commands
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -23,14 +23,14 @@ from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.unreadable import Unreadable
 
 
-def _index(data: bytes) -> int:
+def _decode_index(data: bytes) -> int:
     return int(U64.unpack(data)[0])
 
 
-def _events(codec: Codec) -> EventShape:
+def _build_event_shape(codec: Codec) -> EventShape:
     return EventShape(
         value=codec.read,
-        key=_index,
+        key=_decode_index,
         kinds={INSERTED: "inserted"},
         page=QueryOp.PAGE,
         is_indexed=True,
@@ -72,8 +72,8 @@ class List(PinnedHandle[V]):
 
     TYPE = ListMachine.TYPE
     NAME = ListMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _build_event_shape(PLAIN)
+    _shape = staticmethod(_build_event_shape)
 
     __slots__ = ()
 
@@ -96,8 +96,8 @@ class List(PinnedHandle[V]):
         the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated by
         character; pass ``[value]``."""
         encoded = await encode_all(self._port, self._codec.encode, values)
-        for part in in_commands(self._port, encoded, INSERT_MANY_MAX):
-            await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
+        for batch in split_into_commands(self._port, encoded, INSERT_MANY_MAX):
+            await self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
 
     @single_request(READ)
     async def get(self, index: int, *, read: ReadLevel | None = None) -> V:
@@ -105,11 +105,11 @@ class List(PinnedHandle[V]):
         args = [check_int64(index, "index")]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None or answer.code != Code.OK:
-            raise self._no(index)
+            raise self._index_error(index)
         value: V = self._codec.read(answer.result[ITEM_BYTES:])
         if isinstance(value, Unreadable):
-            what = f"the element {index} of the list {self.name!r}"
-            raise value.named(what, "set another value, or pop it")
+            description = f"the element {index} of the list {self.name!r}"
+            raise value.named(description, "set another value, or pop it")
         return value
 
     @single_request(WRITE)
@@ -119,7 +119,7 @@ class List(PinnedHandle[V]):
         args = [check_int64(index, "index")]
         answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         if answer.code != Code.OK:
-            raise self._no(index)
+            raise self._index_error(index)
         return answer.revision
 
     @single_request(WRITE)
@@ -128,23 +128,25 @@ class List(PinnedHandle[V]):
         whose bytes are not a valid value is removed, too, but Unreadable is raised."""
         answer = await self._port.command(self._ref, Op.REMOVE, [check_int64(index, "index")])
         if answer.code != Code.OK:
-            raise self._no(index)
+            raise self._index_error(index)
         value: V = self._codec.read(answer.result)
         if isinstance(value, Unreadable):
             raise value.named(f"the element {index} of the list {self.name!r}", "it is removed")
         return value
 
-    def _no(self, index: int) -> IndexError:
+    def _index_error(self, index: int) -> IndexError:
         return IndexError(f"the list {self.name!r} has no element {index}")
 
     async def remove(self, value: V) -> bool:
         """Removes the first element that equals ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed."""
         while True:
-            found = await beforehand(self._port, lambda: self._find(value, 0, LINEARIZABLE))
-            if found is None:
+            index_and_event_id = await call_outside_transaction(
+                self._port, lambda: self._find(value, 0, LINEARIZABLE)
+            )
+            if index_and_event_id is None:
                 return False
-            if (await self._port.command(self._ref, Op.REMOVE, list(found))).code == Code.OK:
+            if (await self._port.command(self._ref, Op.REMOVE, list(index_and_event_id))).code == Code.OK:
                 return True
 
     async def index(self, value: V, start: int = 0, *, read: ReadLevel | None = None) -> int | None:
@@ -157,42 +159,44 @@ class List(PinnedHandle[V]):
         """
         if check_int64(start, "start") < 0:
             raise ValueError(f"start is not negative, as {start} is")
-        found = await self._find(value, start, read or self._read)
-        return None if found is None else found[0]
+        index_and_event_id = await self._find(value, start, read or self._read)
+        return None if index_and_event_id is None else index_and_event_id[0]
 
     async def _find(self, value: V, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
         """Returns the index and the event id of the first element from ``start`` on that equals ``value``, or
         None."""
-        sought = Sought(self._codec, value)
+        sought = SoughtValue(self._codec, value)
         if sought.has_forms:
-            return await self._search(sought, start, read)
+            return await self._find_by_scanning(sought, start, read)
         while True:
             answer = await self._port.query(self._ref, QueryOp.FIND, [start], sought.encoded, read=read)
             if answer is None or answer.code != Code.OK:
                 return None
-            start = _index(answer.result[: U64.size])
+            start = _decode_index(answer.result[: U64.size])
             if len(answer.result) > U64.size:
                 return start, answer.result[U64.size :]
 
-    async def _search(self, sought: Sought, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
+    async def _find_by_scanning(
+        self, sought: SoughtValue, start: int, read: ReadLevel
+    ) -> tuple[int, bytes] | None:
         """Finds a value that may be stored in another encoding, by reading the elements and comparing them in
         the client. Returns the index and the event id of the first match, or None."""
         after = U64.pack(start - 1) if start else b""
-        more = True
-        while more:
+        has_more = True
+        while has_more:
             answer = await self._port.query(self._ref, QueryOp.PAGE, [after, PAGE_ROWS_MAX, True], read=read)
             if answer is None:
                 return None
-            rows, more = decode_page(answer.result)
+            rows, has_more = decode_page(answer.result)
             for after, row in rows:
                 if sought.matches(row[ITEM_BYTES:]):
-                    return _index(after), row[:ITEM_BYTES]
+                    return _decode_index(after), row[:ITEM_BYTES]
         return None
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of elements."""
         answer = await self._port.query(self._ref, QueryOp.SIZE, [], read=read or self._read)
-        return 0 if answer is None else _index(answer.result)
+        return 0 if answer is None else _decode_index(answer.result)
 
     async def clear(self) -> None:
         """Removes all elements, at once."""
@@ -208,7 +212,7 @@ class List(PinnedHandle[V]):
         for bound in (start, 0 if stop is None else stop):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.PAGE,

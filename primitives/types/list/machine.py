@@ -18,13 +18,13 @@ from quorate.primitives.replicated.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
-    asks_page,
     bad_op,
-    cut,
-    within,
+    is_int_within,
+    is_page_request,
+    split_values,
 )
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
-from quorate.primitives.types.list.machine_sequence import ITEM_BYTES, Sequence, Shape, items_of
+from quorate.primitives.types.list.machine_sequence import ITEM_BYTES, Sequence, Shape, decode_leaf_items
 from quorate.primitives.wire.codec import equals
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, VALUE_BYTES_MAX
@@ -92,7 +92,7 @@ class _State(NamedTuple):
     shape: Shape = Shape()
 
 
-def _state(view: View) -> _State:
+def _load_state(view: View) -> _State:
     row = view.view(_STATE_TABLE).get(b"")
     if row is None:
         return _State()
@@ -104,100 +104,100 @@ def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(state.incarnation, state.dropping, *state.shape))
 
 
-def _sequence(view: View, state: _State) -> Sequence:
+def _open_sequence(view: View, state: _State) -> Sequence:
     return Sequence(view.view(_BLOCKS), U64.pack(state.incarnation), state.shape)
 
 
-def _finish(ctx: Context, state: _State, sequence: Sequence) -> None:
+def _save_sequence(ctx: Context, state: _State, sequence: Sequence) -> None:
     sequence.save(ctx.table(_BLOCKS))
     if sequence.shape != state.shape:
         _save(ctx, state._replace(shape=sequence.shape))
 
 
-def _value(view: View, event_id: bytes) -> bytes:
-    value = view.event(event_id)
+def _read_value(view: View, event_id: bytes) -> bytes:
+    value = view.get_event_value(event_id)
     if value is None:
         raise InvariantViolation("an element without the event that set it")
     return value
 
 
-def _at(index: int, size: int) -> int | None:
+def _normalize_index(index: int, size: int) -> int | None:
     """Returns the index counted from the start, or None if there is no such element."""
     index = index + size if index < 0 else index
     return index if 0 <= index < size else None
 
 
 def _insert(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if not args or not within(args[0], INT_MIN, INT_MAX):
+    if not args or not is_int_within(args[0], INT_MIN, INT_MAX):
         return BAD_ARGS
-    values = cut(body, args[1:], INSERT_MANY_MAX)
+    values = split_values(body, args[1:], INSERT_MANY_MAX)
     if not isinstance(values, list):
         return values
-    state = _state(ctx)
+    state = _load_state(ctx)
     size = state.shape.size
     index = args[0] + size if args[0] < 0 else args[0]
-    return _put_in(ctx, state, min(max(index, 0), size), values)
+    return _insert_values(ctx, state, min(max(index, 0), size), values)
 
 
 def _append(ctx: Context, args: list[Any], body: bytes) -> Result:
-    values = cut(body, args, INSERT_MANY_MAX)
+    values = split_values(body, args, INSERT_MANY_MAX)
     if not isinstance(values, list):
         return values
-    state = _state(ctx)
-    return _put_in(ctx, state, state.shape.size, values)
+    state = _load_state(ctx)
+    return _insert_values(ctx, state, state.shape.size, values)
 
 
-def _put_in(ctx: Context, state: _State, index: int, values: list[bytes]) -> Result:
+def _insert_values(ctx: Context, state: _State, index: int, values: list[bytes]) -> Result:
     if values:
-        sequence = _sequence(ctx, state)
-        for at, value in enumerate(values, index):
-            sequence.insert(at, ctx.emit(INSERTED, U64.pack(at), value, kept=True))
-        _finish(ctx, state, sequence)
+        sequence = _open_sequence(ctx, state)
+        for position, value in enumerate(values, index):
+            sequence.insert(position, ctx.emit(INSERTED, U64.pack(position), value, kept=True))
+        _save_sequence(ctx, state, sequence)
     return OK
 
 
 def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if len(args) != 1 or not within(args[0], INT_MIN, INT_MAX):
+    if len(args) != 1 or not is_int_within(args[0], INT_MIN, INT_MAX):
         return BAD_ARGS
     if not body:
         return BAD_VALUE
     if len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
-    state = _state(ctx)
-    index = _at(args[0], state.shape.size)
+    state = _load_state(ctx)
+    index = _normalize_index(args[0], state.shape.size)
     if index is None:
         return CONDITION
-    sequence = _sequence(ctx, state)
-    before = sequence.get(index)
-    event_id = ctx.emit(EventKind.PUT, U64.pack(index), body, previous=before, kept=True)
+    sequence = _open_sequence(ctx, state)
+    previous_event_id = sequence.get(index)
+    event_id = ctx.emit(EventKind.PUT, U64.pack(index), body, previous=previous_event_id, kept=True)
     sequence.replace(index, event_id)
-    _finish(ctx, state, sequence)
+    _save_sequence(ctx, state, sequence)
     return OK
 
 
 def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if body or len(args) not in (1, 2) or not within(args[0], INT_MIN, INT_MAX):
+    if body or len(args) not in (1, 2) or not is_int_within(args[0], INT_MIN, INT_MAX):
         return BAD_ARGS
     if len(args) == 2 and type(args[1]) is not bytes:
         return BAD_ARGS
-    state = _state(ctx)
-    index = _at(args[0], state.shape.size)
+    state = _load_state(ctx)
+    index = _normalize_index(args[0], state.shape.size)
     if index is None:
         return CONDITION
-    sequence = _sequence(ctx, state)
+    sequence = _open_sequence(ctx, state)
     if len(args) == 2 and sequence.get(index) != args[1]:
         return CONDITION
     event_id = sequence.remove(index)
-    value = _value(ctx, event_id)
+    value = _read_value(ctx, event_id)
     ctx.emit(EventKind.REMOVED, U64.pack(index), previous=event_id)
-    _finish(ctx, state, sequence)
+    _save_sequence(ctx, state, sequence)
     return Code.OK, value
 
 
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     if args or body:
         return BAD_ARGS
-    state = _state(ctx)
+    state = _load_state(ctx)
     if state.shape.size:
         if not state.dropping:
             ctx.arm(0, b"")
@@ -292,9 +292,9 @@ class ListMachine(Machine):
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""
-        state = _state(view)
+        state = _load_state(view)
         if op == QueryOp.FIND:
-            if len(args) != 1 or not within(args[0], 0, INT_MAX) or not body:
+            if len(args) != 1 or not is_int_within(args[0], 0, INT_MAX) or not body:
                 return BAD_ARGS
             return self._find(view, state, args[0], body)
         if body:
@@ -302,49 +302,49 @@ class ListMachine(Machine):
         if op == QueryOp.SIZE:
             return BAD_ARGS if args else (Code.OK, U64.pack(state.shape.size))
         if op == QueryOp.PAGE:
-            return self._page(view, state, args)
+            return self._read_page(view, state, args)
         if op != QueryOp.GET:
             return _BAD_OP
-        if len(args) != 1 or not within(args[0], INT_MIN, INT_MAX):
+        if len(args) != 1 or not is_int_within(args[0], INT_MIN, INT_MAX):
             return BAD_ARGS
-        index = _at(args[0], state.shape.size)
+        index = _normalize_index(args[0], state.shape.size)
         if index is None:
             return CONDITION
-        event_id = _sequence(view, state).get(index)
-        return Code.OK, event_id + _value(view, event_id)
+        event_id = _open_sequence(view, state).get(index)
+        return Code.OK, event_id + _read_value(view, event_id)
 
     def _find(self, view: View, state: _State, start: int, value: bytes) -> Result:
         index = start
-        for event_id in islice(_sequence(view, state).walk(start), FIND_MAX):
-            if equals(_value(view, event_id), value):
+        for event_id in islice(_open_sequence(view, state).walk(start), FIND_MAX):
+            if equals(_read_value(view, event_id), value):
                 return Code.OK, U64.pack(index) + event_id
             index += 1
         return CONDITION if index >= state.shape.size else (Code.OK, U64.pack(index))
 
-    def _page(self, view: View, state: _State, args: list[Any]) -> Result:
-        if not asks_page(args):
+    def _read_page(self, view: View, state: _State, args: list[Any]) -> Result:
+        if not is_page_request(args):
             return BAD_ARGS
-        after, rows_max, values = args
+        after, rows_max, with_values = args
         if type(after) is not bytes or len(after) not in (0, U64.size):
             return BAD_ARGS
         start = int(U64.unpack(after)[0]) + 1 if after else 0
 
         def rows() -> Iterator[tuple[bytes, bytes]]:
-            for index, event_id in enumerate(_sequence(view, state).walk(start), start):
-                yield U64.pack(index), event_id + _value(view, event_id) if values else b""
+            for index, event_id in enumerate(_open_sequence(view, state).walk(start), start):
+                yield U64.pack(index), event_id + _read_value(view, event_id) if with_values else b""
 
         return Code.OK, encode_page(rows(), rows_max, PAGE_BYTES_MAX)
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles the cleanup timer: removes a batch of the blocks of a cleared list."""
-        state = _state(ctx)
+        state = _load_state(ctx)
         blocks = ctx.table(_BLOCKS)
-        cleared = list(islice(blocks.scan(b"", U64.pack(state.incarnation)), SLICE_BLOCKS))
-        for key, row in cleared:
+        cleared_blocks = list(islice(blocks.scan(b"", U64.pack(state.incarnation)), SLICE_BLOCKS))
+        for key, row in cleared_blocks:
             blocks.delete(key)
-            for event_id in items_of(row):
+            for event_id in decode_leaf_items(row):
                 ctx.release(event_id)
-        if len(cleared) == SLICE_BLOCKS:
+        if len(cleared_blocks) == SLICE_BLOCKS:
             ctx.arm(0, b"")
         else:
             _save(ctx, state._replace(dropping=False))

@@ -14,7 +14,7 @@ import anyio
 
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.callers import OpenBlocks, current_callers
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
     Cancellable,
@@ -24,7 +24,7 @@ from quorate.primitives.handles.handle import (
     Lease,
     LeaseState,
     ReadLevel,
-    together,
+    run_concurrently,
 )
 from quorate.primitives.handles.holding import Acquirer, Fence, Held, Holder
 from quorate.primitives.handles.marks import READ, WRITE, single_request
@@ -36,42 +36,46 @@ from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import U64, Answer
 
 
-class _Entries:
+class _ReentrantHold:
     """Tracks the grants of one caller that holds a reentrant lock. Releasing the last grant releases the
     lock."""
 
-    __slots__ = ("_grants", "_made", "_of_client", "_place", "lease", "token")
+    __slots__ = ("_client_holds", "_grants", "_grants_created", "_key", "lease", "token")
 
-    def __init__(self, of_client: dict[_Place, _Entries], place: _Place, token: int, lease: Lease) -> None:
-        of_client[place] = self
-        self._of_client: Final = of_client
-        self._place: Final = place
+    def __init__(
+        self, client_holds: dict[_HoldKey, _ReentrantHold], key: _HoldKey, token: int, lease: Lease
+    ) -> None:
+        client_holds[key] = self
+        self._client_holds: Final = client_holds
+        self._key: Final = key
         self._grants: Final[set[int]] = set()
         """The numbers of the unreleased grants. A grant that the caller discards without releasing it stays
         in this set."""
-        self._made = 0
+        self._grants_created = 0
         self.token: Final = token
         self.lease: Final = lease
 
-    def join(self) -> int:
+    def add_grant(self) -> int:
         """Adds a grant and returns its number."""
-        self._made += 1
-        self._grants.add(self._made)
-        return self._made
+        self._grants_created += 1
+        self._grants.add(self._grants_created)
+        return self._grants_created
 
-    def leave(self, number: int) -> bool:
+    def remove_grant(self, number: int) -> bool:
         """Removes the grant with this number, and returns True if no grant is left. Idempotent."""
         self._grants.discard(number)
-        if not self._grants and self._of_client.get(self._place) is self:
-            del self._of_client[self._place]
+        if not self._grants and self._client_holds.get(self._key) is self:
+            del self._client_holds[self._key]
         return not self._grants
 
 
-_REENTRANT: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
-_SEVERAL: Final = "it concerns several locks: give a step for each"
-_Place = tuple[str, str, object]
+_REENTRANT_REASON: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
+_MULTIPLE_LOCKS_REASON: Final = "it concerns several locks: give a step for each"
+_HoldKey = tuple[str, str, object]
 """Namespace and name of a lock, and a weak reference to the caller that holds it."""
-_ENTERED: Final[weakref.WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = weakref.WeakKeyDictionary()
+_REENTRANT_HOLDS: Final[weakref.WeakKeyDictionary[ClientPort, dict[_HoldKey, _ReentrantHold]]] = (
+    weakref.WeakKeyDictionary()
+)
 """For each client, the reentrant locks that its tasks and threads hold."""
 
 
@@ -86,29 +90,34 @@ class Grant(Fence):
 
     WHAT = "the lock"
 
-    __slots__ = ("_entries", "_number")
+    __slots__ = ("_number", "_reentrant_hold")
 
     def __init__(
-        self, port: ClientPort, ref: Reference, token: int, lease: Lease, entries: _Entries | None = None
+        self,
+        port: ClientPort,
+        ref: Reference,
+        token: int,
+        lease: Lease,
+        entries: _ReentrantHold | None = None,
     ) -> None:
         super().__init__(port, ref, token, lease)
-        self._entries: Final = entries
-        self._number: Final = 0 if entries is None else entries.join()
+        self._reentrant_hold: Final = entries
+        self._number: Final = 0 if entries is None else entries.add_grant()
 
     async def _send_check(self) -> Answer:
         return await self._port.command(self._ref, Op.CHECK, [self.token], carry_on=True)
 
     async def _send_release(self) -> Answer:
-        if self._entries is not None:
-            not_in_transactions(self._port, _REENTRANT)
-        if self._entries is not None and not self._entries.leave(self._number):
+        if self._reentrant_hold is not None:
+            refuse_in_transaction(self._port, _REENTRANT_REASON)
+        if self._reentrant_hold is not None and not self._reentrant_hold.remove_grant(self._number):
             return Answer(Code.OK, Revision(0), b"")
         return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
 
     def _release_lease(self) -> None:
         super()._release_lease()
-        if self._entries is not None:
-            self._entries.leave(self._number)
+        if self._reentrant_hold is not None:
+            self._reentrant_hold.remove_grant(self._number)
 
 
 class Lock(Handle, Acquirer[Grant]):
@@ -176,23 +185,23 @@ class Lock(Handle, Acquirer[Grant]):
         self._delay_ms: Final = to_ttl_ms(delay, "delay")
         self._blocks = OpenBlocks()
 
-    async def _ask(self, *, wait: bool) -> Grant | None:
+    async def _request_grant(self, *, wait: bool) -> Grant | None:
         if not self._reentrant:
-            granted = await self._acquire(wait=wait)
+            granted = await self._request_lock(wait=wait)
             return None if granted is None else Grant(self._port, self._ref, *granted)
-        not_in_transactions(self._port, _REENTRANT)
-        places = [(self.namespace, self._ref.name, weakref.ref(caller)) for caller in current_callers()]
-        of_client = _ENTERED.setdefault(self._port, {})
-        held = (of_client[place] for place in places if place in of_client)
-        entries = next((one for one in held if one.lease.state != LeaseState.LOST), None)
-        if entries is None:
-            granted = await self._acquire(wait=wait)
+        refuse_in_transaction(self._port, _REENTRANT_REASON)
+        hold_keys = [(self.namespace, self._ref.name, weakref.ref(caller)) for caller in current_callers()]
+        client_holds = _REENTRANT_HOLDS.setdefault(self._port, {})
+        own_holds = (client_holds[key] for key in hold_keys if key in client_holds)
+        reentrant_hold = next((one for one in own_holds if one.lease.state != LeaseState.LOST), None)
+        if reentrant_hold is None:
+            granted = await self._request_lock(wait=wait)
             if granted is None:
                 return None
-            entries = _Entries(of_client, places[-1], *granted)
-        return Grant(self._port, self._ref, entries.token, entries.lease, entries)
+            reentrant_hold = _ReentrantHold(client_holds, hold_keys[-1], *granted)
+        return Grant(self._port, self._ref, reentrant_hold.token, reentrant_hold.lease, reentrant_hold)
 
-    async def _acquire(self, *, wait: bool) -> tuple[int, Lease] | None:
+    async def _request_lock(self, *, wait: bool) -> tuple[int, Lease] | None:
         """Asks the cluster for the lock. Returns the fencing token and the lease that the lock depends on, or
         None if the lock was not granted."""
         if self._delay_ms:
@@ -221,7 +230,7 @@ class Lock(Handle, Acquirer[Grant]):
         return 0 if answer is None else int(U64.unpack(answer.result)[0])
 
 
-class _Leases:
+class _CombinedLease:
     """Combines the leases of several grants into one lease, which is lost as soon as any of them is lost."""
 
     def __init__(self, leases: Sequence[Lease]) -> None:
@@ -241,7 +250,7 @@ class _Leases:
         return min(lease.remaining() for lease in self._leases)
 
     def guard(self, scope: Cancellable) -> Guard:
-        return _Guards([lease.guard(scope) for lease in self._leases])
+        return _CombinedGuard([lease.guard(scope) for lease in self._leases])
 
     def hold(self) -> None:
         for lease in self._leases:
@@ -252,7 +261,7 @@ class _Leases:
             lease.release()
 
 
-class _Guards:
+class _CombinedGuard:
     """Cancels a scope when the first of several leases is lost."""
 
     def __init__(self, guards: Sequence[Guard]) -> None:
@@ -290,7 +299,7 @@ class HeldLocks(Held):
     __slots__ = ("_grants", "tokens")
 
     def __init__(self, port: ClientPort, grants: Sequence[Grant]) -> None:
-        leases = _Leases([grant._lease for grant in grants])
+        leases = _CombinedLease([grant._lease for grant in grants])
         super().__init__(port, grants[0]._ref, max(grant.token for grant in grants), leases)
         for grant in grants:
             grant._release_lease()  # This object holds the leases from now on.
@@ -299,7 +308,7 @@ class HeldLocks(Held):
         """The fencing token of each lock, by its name."""
 
     @property
-    def _called(self) -> str:
+    def _display_name(self) -> str:
         return ", ".join(self.tokens)
 
     @single_request(WRITE)
@@ -309,16 +318,16 @@ class HeldLocks(Held):
         :meta private:
         """
         if self.lost:
-            not_in_transactions(self._port, _SEVERAL)
-            await together([grant.release for grant in self._grants])
+            refuse_in_transaction(self._port, _MULTIPLE_LOCKS_REASON)
+            await run_concurrently([grant.release for grant in self._grants])
             self._release_lease()
             return False
         return await super().release()
 
     async def _send_release(self) -> Answer:
-        not_in_transactions(self._port, _SEVERAL)
+        refuse_in_transaction(self._port, _MULTIPLE_LOCKS_REASON)
         # Send the releases concurrently, so that all of them are sent even if the caller is cancelled.
-        answers = await together([grant._send_release for grant in self._grants])
+        answers = await run_concurrently([grant._send_release for grant in self._grants])
         return next((answer for answer in answers if answer.code != Code.OK), answers[0])
 
 
@@ -362,30 +371,33 @@ class Locks(Acquirer[HeldLocks]):
         self._locks: Final = [by_name[name] for name in sorted(by_name)]
         self._blocks = OpenBlocks()
 
-    async def _ask(self, *, wait: bool) -> HeldLocks | None:
+    async def _request_grant(self, *, wait: bool) -> HeldLocks | None:
         grants: list[Grant] = []
         try:
             for lock in self._locks:
-                if not await self._add(grants, lock, wait=wait):
-                    await together([grant.release for grant in grants])
+                if not await self._acquire_next(grants, lock, wait=wait):
+                    await run_concurrently([grant.release for grant in grants])
                     return None
             return HeldLocks(self._port, grants)
         except BaseException as error:
             with anyio.CancelScope(shield=True):  # Each release takes at most a second.
-                await together([partial(grant._release_after_error, error) for grant in grants])
+                await run_concurrently([partial(grant._release_after_error, error) for grant in grants])
             raise
 
-    async def _add(self, grants: list[Grant], lock: Lock, *, wait: bool) -> bool:
+    async def _acquire_next(self, grants: list[Grant], lock: Lock, *, wait: bool) -> bool:
         """Acquires one more lock. Returns False if ``wait`` is False and it is not free. Raises SessionLost
         if one of ``grants`` is lost meanwhile."""
-        added = None
-        with anyio.CancelScope() as scope, _Leases([grant._lease for grant in grants]).guard(scope) as guard:
-            added = await lock._ask(wait=wait)
-        if added is not None:
-            grants.append(added)
+        new_grant = None
+        with (
+            anyio.CancelScope() as scope,
+            _CombinedLease([grant._lease for grant in grants]).guard(scope) as guard,
+        ):
+            new_grant = await lock._request_grant(wait=wait)
+        if new_grant is not None:
+            grants.append(new_grant)
         if guard.lost:
             raise SessionLost(f"the lease of a lock was lost while waiting for {lock.name!r}")
-        return added is not None
+        return new_grant is not None
 
     def __repr__(self) -> str:
         return f"<locks {', '.join(lock.name for lock in self._locks)}>"

@@ -22,9 +22,15 @@ from quorate.primitives.errors import (
 )
 from quorate.primitives.handles.callers import current_callers
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64, has_event_loop
-from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.lasting import outlast
-from quorate.primitives.handles.many import Source, Walk, encode_all, in_commands, several
+from quorate.primitives.handles.items import TurnLock
+from quorate.primitives.handles.lasting import retry_transient
+from quorate.primitives.handles.many import (
+    PartitionScan,
+    QuerySource,
+    check_collection,
+    encode_all,
+    split_into_commands,
+)
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
@@ -39,7 +45,7 @@ from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.together import format_name
 
 SAVE_EVERY: Final = 100
 """A busy consumer saves its position after this many entries."""
@@ -93,21 +99,21 @@ class LogInfo:
     """The retention limits, as set by :meth:`Log.retain`. None means no limit."""
 
 
-def _number(index: bytes) -> int:
+def _decode_index(index: bytes) -> int:
     return int(U64.unpack(index)[0])
 
 
-def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
+def _decode_row(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
     return codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])
 
 
-class _Pages(AsyncIterator[LogEntry]):
+class _PagedReader(AsyncIterator[LogEntry]):
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
-    __slots__ = ("_cluster", "_follows", "_log", "_may_skip", "_rows", "_source", "_turning", "next")
+    __slots__ = ("_cluster", "_follows", "_log", "_may_skip", "_page_lock", "_rows", "_source", "next")
 
     def __init__(
-        self, log: Log, source: Source, start: int, *, may_skip: bool, follows: bool = False
+        self, log: Log, source: QuerySource, start: int, *, may_skip: bool, follows: bool = False
     ) -> None:
         """With ``follows``, the reader detects that the cluster was restored from a backup. A restored log
         has fewer entries, so new entries reuse the indexes of the lost ones."""
@@ -119,7 +125,7 @@ class _Pages(AsyncIterator[LogEntry]):
         """Whether to skip removed entries silently, instead of raising EntriesMissed. Applies only to the
         first page."""
         self._rows: deque[tuple[bytes, bytes]] = deque()
-        self._turning: Final = Turns()
+        self._page_lock: Final = TurnLock()
         self.next = start
 
     async def __anext__(self) -> LogEntry:
@@ -133,25 +139,27 @@ class _Pages(AsyncIterator[LogEntry]):
         """Returns the next entry, or None at the end of the log. It may be called again when the log has
         grown."""
         if not self._rows:
-            async with self._turning:
+            async with self._page_lock:
                 if not self._rows:  # Another task may have read the page while this one waited.
-                    await self._turn()
+                    await self._read_page()
         if not self._rows:
             return None
         index, row = self._rows.popleft()
-        value, revision = _listed(self._log._codec, index, row)
-        self.next = _number(index) + 1
+        value, revision = _decode_row(self._log._codec, index, row)
+        self.next = _decode_index(index) + 1
         return LogEntry(self.next - 1, value, revision)
 
-    async def _turn(self) -> bool:
+    async def _read_page(self) -> bool:
         """Reads the next page. Returns False if the log does not exist."""
-        answer = await self._checked(self._source.query(QueryOp.READ, [self.next, PAGE_ROWS_MAX]))
+        answer = await self._await_checking_cluster(
+            self._source.query(QueryOp.READ, [self.next, PAGE_ROWS_MAX])
+        )
         if answer is None:
             return False
-        first = _number(answer.result[: U64.size])
+        first = _decode_index(answer.result[: U64.size])
         missed, self.next = first - self.next, max(first, self.next)
         if missed > 0 and not self._may_skip:
-            name = shown_name(self._log._ref.name)
+            name = format_name(self._log._ref.name)
             text = f"{missed} entries of the log {name} were removed before they were read"
             raise EntriesMissed(text, missed, first)
         self._may_skip = False
@@ -161,9 +169,11 @@ class _Pages(AsyncIterator[LogEntry]):
     async def save(self, consumer: bytes, index: int) -> None:
         """Saves a consumer's position in the log instance that the entries came from, never in a re-created
         log of the same name."""
-        await self._checked(self._log._port.command(self._source.ref, Op.SAVE, [consumer, index, False]))
+        await self._await_checking_cluster(
+            self._log._port.command(self._source.ref, Op.SAVE, [consumer, index, False])
+        )
 
-    async def _checked(self, call: Awaitable[Answer | None]) -> Answer | None:
+    async def _await_checking_cluster(self, call: Awaitable[Answer | None]) -> Answer | None:
         """Awaits ``call`` and returns its answer. Raises ``_Restored`` if the cluster was restored since the
         previous call."""
         try:
@@ -182,7 +192,7 @@ class _Pages(AsyncIterator[LogEntry]):
             if self._cluster and position.cluster != self._cluster:
                 raise _Restored(
                     "the cluster was restored from a backup, or recovered: entries of the log"
-                    f" {shown_name(self._log._ref.name)} that were read may be lost, and new ones have their"
+                    f" {format_name(self._log._ref.name)} that were read may be lost, and new ones have their"
                     " indexes; read it anew"
                 )
             self._cluster = position.cluster
@@ -192,22 +202,24 @@ class _Pages(AsyncIterator[LogEntry]):
         # The watch has missed entries. Return, so that the caller reads them as a page.
         with suppress(Compacted, WatchOverflow):
             async with self._log._port.watch(self._log._ref) as events:
-                exists = await self._turn()  # Read the entries that were appended before the watch began.
+                exists = (
+                    await self._read_page()
+                )  # Read the entries that were appended before the watch began.
                 if self._rows:
                     return
                 event: StreamEvent | None = await events.next()
                 # The query binds the source to the new log, or raises if an earlier log was deleted.
                 if not exists:
-                    await self._checked(self._source.query(QueryOp.INFO, []))
-                expected = self.next
+                    await self._await_checking_cluster(self._source.query(QueryOp.INFO, []))
+                expected_index = self.next
                 while event is not None:
-                    if event.kind == EventKind.PUT and _number(event.key) == expected:
+                    if event.kind == EventKind.PUT and _decode_index(event.key) == expected_index:
                         self._rows.append((event.key, U64.pack(event.revision) + event.value))
-                        expected += 1
+                        expected_index += 1
                     event = events.pop()
 
 
-class _Following(AsyncIterator[LogEntry]):
+class _TailIterator(AsyncIterator[LogEntry]):
     """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
     share it: each entry goes to only one task.
 
@@ -215,7 +227,16 @@ class _Following(AsyncIterator[LogEntry]):
     with its last one.
     """
 
-    __slots__ = ("_consumer", "_has_warned", "_log", "_pages", "_saved", "_start", "_turning", "in_work")
+    __slots__ = (
+        "_consumer",
+        "_has_warned",
+        "_log",
+        "_pages",
+        "_read_lock",
+        "_saved_index",
+        "_start",
+        "in_work",
+    )
 
     MAY_WAIT: Final = False
     """Tells blocking clients not to prefetch, because asking for an entry marks the previous one as done."""
@@ -225,9 +246,9 @@ class _Following(AsyncIterator[LogEntry]):
         self._start = start
         """The index to start at, or None to start at the end of the log."""
         self._consumer: Final = consumer
-        self._pages: _Pages | None = None
-        self._saved = 0
-        self._turning: Final = Turns()
+        self._pages: _PagedReader | None = None
+        self._saved_index = 0
+        self._read_lock: Final = TurnLock()
         self.in_work: Final[dict[Any, LogEntry] | None] = None if consumer is None else {}
         """The entry that each task or thread is processing, kept until it asks for the next one. Blocking
         clients also add entries here."""
@@ -236,19 +257,19 @@ class _Following(AsyncIterator[LogEntry]):
     async def __anext__(self) -> LogEntry:
         """Waits for the next entry. Raises EntriesMissed if it was removed."""
         if self.in_work is None:
-            return await outlast(self._take)
+            return await retry_transient(self._take_entry)
         caller = current_callers()[-1] if has_event_loop() else None
         self.in_work.pop(caller, None)
-        entry = self.in_work[caller] = await outlast(self._take)
+        entry = self.in_work[caller] = await retry_transient(self._take_entry)
         return entry
 
-    async def _take(self) -> LogEntry:
-        async with self._turning:
+    async def _take_entry(self) -> LogEntry:
+        async with self._read_lock:
             while True:
                 try:
                     if self._pages is None:
-                        self._pages = await self._begin()
-                    return await self._next(self._pages)
+                        self._pages = await self._open_reader()
+                    return await self._wait_for_entry(self._pages)
                 # The session ended while a new consumer was saving its first position. Retry.
                 except SessionLost:
                     continue
@@ -257,59 +278,61 @@ class _Following(AsyncIterator[LogEntry]):
                     if self._consumer is None:
                         raise
                 except Deleted:
-                    self._pages, self._start, self._saved = None, 0, 0
+                    self._pages, self._start, self._saved_index = None, 0, 0
                     raise
 
-    async def _next(self, pages: _Pages) -> LogEntry:
+    async def _wait_for_entry(self, pages: _PagedReader) -> LogEntry:
         try:
-            await self._save(pages, SAVE_EVERY)
+            await self._save_position(pages, SAVE_EVERY)
             while (entry := await pages.step()) is None:
-                await self._save(pages)
+                await self._save_position(pages)
                 await pages.wait()
         except EntriesMissed:
-            await self._save(pages)
+            await self._save_position(pages)
             raise
         return entry
 
-    async def _begin(self) -> _Pages:
+    async def _open_reader(self) -> _PagedReader:
         log, start, consumer = self._log, self._start, self._consumer
-        source = Source(log._port, log._ref, LINEARIZABLE)
+        source = QuerySource(log._port, log._ref, LINEARIZABLE)
         if consumer is not None:
-            saved = _saved(await source.query(QueryOp.POSITION, [consumer]))
-            info = _info(await source.query(QueryOp.INFO, []))
-            start = self._saved = max(start or 0, info.first) if saved is None else min(saved, info.next)
+            saved_index = _decode_position(await source.query(QueryOp.POSITION, [consumer]))
+            info = _decode_info(await source.query(QueryOp.INFO, []))
+            start = self._saved_index = (
+                max(start or 0, info.first) if saved_index is None else min(saved_index, info.next)
+            )
             # A saved position can be past the end if its writer had not yet noticed a restore.
-            if start != saved:
+            if start != saved_index:
                 try:
-                    await log._port.command(source.ref, Op.SAVE, [consumer, start, saved is not None])
+                    await log._port.command(source.ref, Op.SAVE, [consumer, start, saved_index is not None])
                 except (DiskFull, QuotaExceeded) as error:
-                    if saved is not None:
+                    if saved_index is not None:
                         raise
                     log._port._warn(
-                        f"a new consumer of the log {shown_name(log._ref.name)} reads on, but saves no"
+                        f"a new consumer of the log {format_name(log._ref.name)} reads on, but saves no"
                         f" position until there is space: {error}"
                     )
         elif start is None:
-            start = _info(await source.query(QueryOp.INFO, [])).next
+            start = _decode_info(await source.query(QueryOp.INFO, [])).next
         if self.in_work is not None:
             self.in_work.clear()  # The unfinished entries belong to a previous log or cluster.
-        pages = _Pages(log, source, start, may_skip=consumer is None, follows=True)
+        pages = _PagedReader(log, source, start, may_skip=consumer is None, follows=True)
         # The log exists, so ``start`` was read from it: record which cluster that was.
         if source.ref.only is not None:
             await pages.check_cluster()
         return pages
 
-    async def _save(self, pages: _Pages, least: int = 1) -> None:
-        """Saves the consumer's position if it has advanced by at least ``least`` entries."""
-        if self._consumer is None or pages.next - self._saved < least:
+    async def _save_position(self, pages: _PagedReader, min_advance: int = 1) -> None:
+        """Saves the consumer's position if it has advanced by at least ``min_advance`` entries."""
+        if self._consumer is None or pages.next - self._saved_index < min_advance:
             return
         index = self._first_unfinished(pages.next)
-        if index - self._saved >= least:
+        if index - self._saved_index >= min_advance:
             with suppress(SessionLost):  # The position may not have been saved, but the next save covers it.
                 # Keep reading: the program must read the log before it can trim it.
                 with suppress(DiskFull, QuotaExceeded):
                     await pages.save(self._consumer, index)
-                self._saved = index
+                self._saved_index = index
 
     def _first_unfinished(self, index: int) -> int:
         """Returns the index of the first entry that a task or thread works on, or else ``index``."""
@@ -324,18 +347,18 @@ class _Following(AsyncIterator[LogEntry]):
         if index - first >= HELD_BACK_MAX and not self._has_warned:
             self._has_warned = True
             self._log._port._warn(
-                f"a consumer of the log {shown_name(self._log._ref.name)} cannot save a position past the"
+                f"a consumer of the log {format_name(self._log._ref.name)} cannot save a position past the"
                 f" entry {first}: the task or thread that got it has not asked for another. If the entry is"
                 " done, use save()"
             )
         return first
 
 
-def _saved(answer: Answer | None) -> int | None:
-    return None if answer is None or answer.code != Code.OK else _number(answer.result)
+def _decode_position(answer: Answer | None) -> int | None:
+    return None if answer is None or answer.code != Code.OK else _decode_index(answer.result)
 
 
-def _info(answer: Answer | None) -> LogInfo:
+def _decode_info(answer: Answer | None) -> LogInfo:
     if answer is None:
         return LogInfo()
     first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
@@ -349,13 +372,13 @@ def _info(answer: Answer | None) -> LogInfo:
     )
 
 
-def _events(codec: Codec) -> EventShape:
+def _make_event_shape(codec: Codec) -> EventShape:
     return EventShape(
         value=codec.read,
-        key=_number,
+        key=_decode_index,
         kinds={TRIMMED: "trimmed"},
         page=QueryOp.PAGE,
-        row=partial(_listed, codec),
+        row=partial(_decode_row, codec),
     )
 
 
@@ -397,8 +420,8 @@ class Log(PinnedHandle[V]):
 
     TYPE = LogMachine.TYPE
     NAME = LogMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _make_event_shape(PLAIN)
+    _shape = staticmethod(_make_event_shape)
 
     __slots__ = ()
 
@@ -406,17 +429,19 @@ class Log(PinnedHandle[V]):
     async def append(self, value: V) -> int:
         """Appends an entry and returns its index."""
         encoded = self._codec.encode(value)
-        return _number((await self._port.command(self._ref, Op.APPEND, [len(encoded)], encoded)).result)
+        return _decode_index((await self._port.command(self._ref, Op.APPEND, [len(encoded)], encoded)).result)
 
     async def append_many(self, values: Iterable[V]) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, either all of them, consecutively, or none."""
-        encoded = await encode_all(self._port, self._codec.encode, several(values, "append_many", "values"))
+        encoded = await encode_all(
+            self._port, self._codec.encode, check_collection(values, "append_many", "values")
+        )
         indexes: list[int] = []
-        for part in in_commands(self._port, encoded, APPEND_MAX):
-            answer = await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
-            start = _number(answer.result)
-            indexes += range(start, start + len(part))
+        for batch in split_into_commands(self._port, encoded, APPEND_MAX):
+            answer = await self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
+            start = _decode_index(answer.result)
+            indexes += range(start, start + len(batch))
         return indexes
 
     @single_request(READ, taskless=True)
@@ -425,16 +450,16 @@ class Log(PinnedHandle[V]):
         args = [_check_index(index), 1]
         answer = await self._port.query(self._ref, QueryOp.READ, args, read=read or self._read)
         rows = [] if answer is None else decode_page(answer.result[2 * U64.size :])[0]
-        if not rows or _number(rows[0][0]) != index:
+        if not rows or _decode_index(rows[0][0]) != index:
             return None
-        return LogEntry(index, *_listed(self._codec, *rows[0]))
+        return LogEntry(index, *_decode_row(self._codec, *rows[0]))
 
     def read(self, from_: int = 0, *, read: ReadLevel | None = None) -> AsyncIterator[LogEntry[V]]:
         """Iterates over the entries from the index ``from_`` to the end, with ``async for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
         meanwhile, and Deleted if the log is deleted and written again."""
-        source = Source(self._port, self._ref, read or self._read)
-        return _Pages(self, source, _check_index(from_), may_skip=True)
+        source = QuerySource(self._port, self._ref, read or self._read)
+        return _PagedReader(self, source, _check_index(from_), may_skip=True)
 
     def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
         """Iterates over the entries like :meth:`read`, and then waits for new entries as they are appended.
@@ -446,7 +471,7 @@ class Log(PinnedHandle[V]):
         later than this call. To miss none from a certain moment on, pass ``(await log.info()).next`` of that
         moment.
         """
-        return _Following(self, None if from_ is None else _check_index(from_))
+        return _TailIterator(self, None if from_ is None else _check_index(from_))
 
     def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry[V]]:
         """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
@@ -463,28 +488,32 @@ class Log(PinnedHandle[V]):
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
         """
-        return _Following(self, _check_index(from_), _consumer(consumer))
+        return _TailIterator(self, _check_index(from_), _encode_consumer_name(consumer))
 
     @single_request(WRITE)
     async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
         """Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
         unless ``back`` is true: then the consumer gets entries again. Stop the consumer first, or it
         overwrites this position."""
-        await self._port.command(self._ref, Op.SAVE, [_consumer(consumer), _check_index(next), back])
+        await self._port.command(
+            self._ref, Op.SAVE, [_encode_consumer_name(consumer), _check_index(next), back]
+        )
 
     @single_request(READ)
     async def saved(self, consumer: str, *, read: ReadLevel | None = None) -> int | None:
         """Returns the saved position of a consumer, or None if there is no such consumer."""
-        args = [_consumer(consumer)]
-        return _saved(await self._port.query(self._ref, QueryOp.POSITION, args, read=read or self._read))
+        args = [_encode_consumer_name(consumer)]
+        return _decode_position(
+            await self._port.query(self._ref, QueryOp.POSITION, args, read=read or self._read)
+        )
 
     def consumers(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, int]]:
         """Iterates over the names of all consumers and their saved positions, with ``async for``."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.CONSUMERS,
-            lambda name, row: (name.decode(), _number(row)),
+            lambda name, row: (name.decode(), _decode_index(row)),
             values=True,
             read=read or self._read,
         )
@@ -492,7 +521,9 @@ class Log(PinnedHandle[V]):
     @single_request(WRITE)
     async def forget(self, consumer: str) -> bool:
         """Removes a consumer. Returns False if there is none of this name."""
-        return (await self._port.command(self._ref, Op.FORGET, [_consumer(consumer)])).code == Code.OK
+        return (
+            await self._port.command(self._ref, Op.FORGET, [_encode_consumer_name(consumer)])
+        ).code == Code.OK
 
     async def trim(self, before: int) -> None:
         """Removes all entries before an index."""
@@ -516,7 +547,7 @@ class Log(PinnedHandle[V]):
     @single_request(READ)
     async def info(self, *, read: ReadLevel | None = None) -> LogInfo:
         """Returns where the log begins and ends, its size and its limits."""
-        return _info(await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read))
+        return _decode_info(await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries."""
@@ -549,7 +580,7 @@ def _check_limit(limit: int) -> int:
     return limit
 
 
-def _consumer(name: str) -> bytes:
+def _encode_consumer_name(name: str) -> bytes:
     return check_name(name, "consumer's name").encode()
 
 

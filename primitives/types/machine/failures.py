@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from typing import Final, NamedTuple
 
-from quorate.primitives.replicated.interruption import shielded
+from quorate.primitives.replicated.interruption import uninterruptible
 from quorate.primitives.replicated.machine import Context, TableView, View
 from quorate.primitives.types.machine.tables import NAMES, NAMES_END
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX
@@ -24,7 +24,7 @@ failed call is only counted."""
 _BY_ID: Final = NAMES_END + b"\0\1"
 _BY_TIMER: Final = NAMES_END + b"\0\2"
 _TOTALS_KEY: Final = NAMES_END + b"\0\3"
-_ROWS_A_CALL: Final = 3
+_ROWS_PER_CALL: Final = 3
 _TOTALS: Final = struct.Struct(">QQQQ")
 
 
@@ -39,23 +39,23 @@ class Totals(NamedTuple):
     to 0."""
 
 
-def totals(names: TableView) -> Totals:
+def read_totals(names: TableView) -> Totals:
     """Reads the counts of failed calls from a state machine's table 0."""
     row = names.get(_TOTALS_KEY)
     return Totals() if row is None else Totals(*_TOTALS.unpack(row))
 
 
-def _split(row: bytes) -> tuple[bytes, bytes]:
+def _split_row(row: bytes) -> tuple[bytes, bytes]:
     """Splits a failed call's row into the timer's handle and the rest: the Unix time, followed by the encoded
     call."""
     return row[1 : 1 + row[0]], row[1 + row[0] :]
 
 
-def keep(ctx: Context, timer: bytes, call: bytes) -> None:
+def store_failed_call(ctx: Context, timer: bytes, call: bytes) -> None:
     """Stores ``call``, an encoded list of a method's name and arguments. ``timer`` is empty for a hook."""
-    ctx.allow(_ROWS_A_CALL, 0)
+    ctx.allow_more_rows(_ROWS_PER_CALL, 0)
     names = ctx.table(NAMES)
-    last_id, kept, size, lost = totals(names)
+    last_id, kept, size, lost = read_totals(names)
     if kept >= KEPT_MAX or size + len(call) > KEPT_BYTES_MAX:
         names.put(_TOTALS_KEY, _TOTALS.pack(last_id, kept, size, lost + 1))
         return
@@ -66,7 +66,7 @@ def keep(ctx: Context, timer: bytes, call: bytes) -> None:
     names.put(_TOTALS_KEY, _TOTALS.pack(last_id + 1, kept + 1, size + len(call), lost))
 
 
-@shielded
+@uninterruptible
 def take(ctx: Context, id: int) -> bytes | None:
     """Removes the failed call with this id and returns its encoded method name and arguments, or None if
     there is no such call."""
@@ -74,10 +74,10 @@ def take(ctx: Context, id: int) -> bytes | None:
     row = names.get(key)
     if row is None:
         return None
-    timer, dated = _split(row)
-    call = dated[U64.size :]
-    last_id, kept, size, lost = totals(names)
-    ctx.allow(_ROWS_A_CALL, 0)
+    timer, time_and_call = _split_row(row)
+    call = time_and_call[U64.size :]
+    last_id, kept, size, lost = read_totals(names)
+    ctx.allow_more_rows(_ROWS_PER_CALL, 0)
     names.delete(key)
     names.delete(_BY_TIMER + timer)
     names.put(_TOTALS_KEY, _TOTALS.pack(last_id, kept - 1, size - len(call), lost if kept > 1 else 0))
@@ -91,9 +91,9 @@ def cancel(ctx: Context, timer: bytes) -> None:
         take(ctx, U64.unpack(key)[0])
 
 
-@shielded
+@uninterruptible
 def page(view: View, after: bytes, rows_max: int, values: bool) -> bytes:
     """Encodes a page of the failed calls whose ids come after the encoded id ``after``."""
     rows = view.view(NAMES).scan(_BY_ID + after + b"\0", _BY_TIMER)
-    calls = ((key[len(_BY_ID) :], _split(row)[1] if values else b"") for key, row in rows)
+    calls = ((key[len(_BY_ID) :], _split_row(row)[1] if values else b"") for key, row in rows)
     return encode_page(calls, rows_max, PAGE_BYTES_MAX)

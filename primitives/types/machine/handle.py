@@ -8,7 +8,7 @@ from typing import Any
 
 from quorate.primitives.errors import Code, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -38,7 +38,7 @@ class FailedCall:
     """The time of the failure, in Unix milliseconds. Use it to find the error in the nodes' logs."""
 
 
-def read_failed(key: bytes, row: bytes) -> FailedCall:
+def decode_failed_call(key: bytes, row: bytes) -> FailedCall:
     """Decodes one row of the answer to the FAILED query."""
     method, *arguments = read_value(row[U64.size :])
     return FailedCall(U64.unpack(key)[0], method, arguments, U64.unpack_from(row)[0])
@@ -149,7 +149,9 @@ class Machine(WatchedHandle):
     def failed(self, *, read: ReadLevel | None = None) -> AsyncIterator[FailedCall]:
         """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
         :meth:`drop`, it needs feature level 15 and the right ``admin``."""
-        return Walk(self._port, self._ref, QueryOp.FAILED, read_failed, values=True, read=read or self._read)
+        return PartitionScan(
+            self._port, self._ref, QueryOp.FAILED, decode_failed_call, values=True, read=read or self._read
+        )
 
     @single_request(WRITE)
     async def retry(self, id: int) -> bool:

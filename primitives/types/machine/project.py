@@ -18,22 +18,22 @@ _LIBRARY_FOLDERS: Final = frozenset(("dist-packages", "site-packages"))
 
 def is_builtin(module: str) -> bool:
     """Whether a module is part of Python or of Quorate."""
-    first = module.partition(".")[0]
-    return first == "quorate" or first in sys.stdlib_module_names
+    top_package = module.partition(".")[0]
+    return top_package == "quorate" or top_package in sys.stdlib_module_names
 
 
 def project_spec(module: str, home: str) -> ModuleSpec | None:
     """Returns the spec of ``module`` if it belongs to the same project as the module ``home``, and otherwise
     None."""
-    first = module.partition(".")[0]
-    if is_builtin(module) or first in ("", "__main__"):
+    top_package = module.partition(".")[0]
+    if is_builtin(module) or top_package in ("", "__main__"):
         return None
     spec = getattr(sys.modules[module], "__spec__", None) if module in sys.modules else find_spec(module)
-    if spec is None or first == home.partition(".")[0]:
+    if spec is None or top_package == home.partition(".")[0]:
         return spec
-    places = [spec.origin] if spec.origin else spec.submodule_search_locations or []
-    is_local = any(_LIBRARY_FOLDERS.isdisjoint(Path(one).parts) for one in places)
-    return spec if is_local or first in _installed_with(home.partition(".")[0]) else None
+    locations = [spec.origin] if spec.origin else spec.submodule_search_locations or []
+    is_local = any(_LIBRARY_FOLDERS.isdisjoint(Path(one).parts) for one in locations)
+    return spec if is_local or top_package in _installed_with(home.partition(".")[0]) else None
 
 
 @cache
@@ -42,5 +42,7 @@ def _installed_with(package: str) -> set[str]:
     # Imported lazily: it is slow to load, and only nodes need it.
     from importlib.metadata import packages_distributions
 
-    owners = packages_distributions()
-    return {name for name, theirs in owners.items() if set(theirs) & set(owners.get(package, ()))}
+    distributions = packages_distributions()
+    return {
+        name for name, theirs in distributions.items() if set(theirs) & set(distributions.get(package, ()))
+    }

@@ -28,7 +28,7 @@ class UnknownFields:
     read."""
 
     def __init__(self) -> None:
-        self._found: Final[dict[int, tuple[object, dict[Any, Any]]]] = {}
+        self._fields_by_id: Final[dict[int, tuple[object, dict[Any, Any]]]] = {}
         """Maps an object's id to the object and its unknown fields. Keeping the object prevents its id from
         being reused."""
 
@@ -37,39 +37,41 @@ class UnknownFields:
         from it."""
         for part, _, unknown in _walk(value, decode_value(row)):
             if unknown:
-                self._found[id(part)] = part, unknown
+                self._fields_by_id[id(part)] = part, unknown
 
     def encode(self, codec: Codec, value: object, replaced: object) -> bytes:
         """Encodes ``value`` as a row, and adds back its unknown fields. A new object inherits those of
         ``replaced``, the row's previous value."""
         row = codec.encode(value)
-        if not self._found:
+        if not self._fields_by_id:
             return row
         plain = decode_value(row)
-        places: dict[tuple[type, Any], list[tuple[Any, Any]]] = {}
+        insertions: dict[tuple[type, Any], list[tuple[Any, Any]]] = {}
         for part, stored, _ in _walk(value, plain):
-            is_heir = part is value and type(value) is type(replaced) and id(part) not in self._found
-            _, unknown = self._found.get(id(replaced if is_heir else part), (None, {}))
+            is_replacement = (
+                part is value and type(value) is type(replaced) and id(part) not in self._fields_by_id
+            )
+            _, unknown = self._fields_by_id.get(id(replaced if is_replacement else part), (None, {}))
             for name, field in unknown.items():
                 if type(stored) is list or name not in stored:
-                    places.setdefault((type(part), name), []).append((stored, field))
-        whole = row
-        for (_, name), fields in places.items():
+                    insertions.setdefault((type(part), name), []).append((stored, field))
+        full_row = row
+        for (_, name), fields in insertions.items():
             for stored, field in fields:
                 if type(stored) is list:
                     stored.append(field)
                 else:
                     stored[name] = field
-            if _reads_as(codec, longer := encode_value(plain), row):
-                whole = longer
+            if _decodes_to_same_value(codec, extended_row := encode_value(plain), row):
+                full_row = extended_row
             else:
                 for stored, _ in fields:
                     stored.pop(-1 if type(stored) is list else name)
-        return whole
+        return full_row
 
 
-def _reads_as(codec: Codec, longer: bytes, row: bytes) -> bool:
-    value = codec.read(longer)
+def _decodes_to_same_value(codec: Codec, extended_row: bytes, row: bytes) -> bool:
+    value = codec.read(extended_row)
     with suppress(TypeError, TooLarge):
         return not isinstance(value, Unreadable) and codec.encode(value) == row
     return False
@@ -80,14 +82,14 @@ def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
     it does not have."""
     if type(stored) not in _NESTED:
         return
-    kind: Any = type(value)
-    if getattr(kind, "__pydantic_root_model__", False):
+    value_type: Any = type(value)
+    if getattr(value_type, "__pydantic_root_model__", False):
         yield from _walk(value.root, stored)
     elif isinstance(value, list | tuple):
         if type(stored) is list:
             for part, form in zip(value, stored, strict=False):
                 yield from _walk(part, form)
-    elif (parts := _name_parts(value, stored)) is not None:
+    elif (parts := _map_parts_by_key(value, stored)) is not None:
         forms = stored if type(stored) is dict else dict(enumerate(stored))
         yield value, stored, {name: form for name, form in forms.items() if name not in parts}
         for name, form in forms.items():
@@ -95,20 +97,20 @@ def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
                 yield from _walk(parts[name], form)
 
 
-def _name_parts(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, Any] | None:
+def _map_parts_by_key(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping[Any, Any] | None:
     """Returns the parts of a record or dict, keyed as in ``stored``. Returns None for any other value."""
     if isinstance(value, Mapping):
         if type(stored) is not dict:
             return None
         has_converted_keys = len(value) == len(stored) and value.keys() != stored.keys()
         return dict(zip(stored, value.values(), strict=True)) if has_converted_keys else value
-    kind: Any = type(value)
-    names = _map_stored_names(kind)
+    value_type: Any = type(value)
+    names = _map_stored_names(value_type)
     if names is None:
         return None
     parts = {key: getattr(value, name, None) for key, name in names.items()}
     if type(stored) is list:  # Only a struct with array_like has that form.
-        return dict(enumerate(parts.values())) if hasattr(kind, "__struct_config__") else None
+        return dict(enumerate(parts.values())) if hasattr(value_type, "__struct_config__") else None
     return parts | (getattr(value, "__pydantic_extra__", None) or {})
 
 

@@ -16,7 +16,7 @@ from enum import Enum
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.wire.codec import as_builtin, as_builtins, encode_key, encode_value, where
+from quorate.primitives.wire.codec import as_builtin, as_builtins, describe_path, encode_key, encode_value
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
 
@@ -26,7 +26,7 @@ count_part: Final[ContextVar[Callable[[], None] | None]] = ContextVar("count_par
 16."""
 
 
-def stored_key(key: object) -> bytes:
+def encode_stored_key(key: object) -> bytes:
     """Encodes the key of a row or an event."""
     if type(key) in (str, bytes, int) or isinstance(key, Unreadable):
         return encode_key(key)
@@ -38,34 +38,36 @@ def stored_key(key: object) -> bytes:
     raise TypeError(f"the key is of type {type(key).__name__}; keys are str, bytes or int: {remedy}")
 
 
-def stored_value(value: Any) -> bytes:
+def encode_stored_value(value: Any) -> bytes:
     """Encodes a value that the state machine gets back: a row, or the arguments of a timer."""
     try:
         return encode_value(value)
     except TypeError:
-        _plain(value, (), False)
+        _to_plain(value, (), False)
         raise
 
 
-def sent_value(value: Any) -> bytes:
+def encode_sent_value(value: Any) -> bytes:
     """Encodes a value for clients: a result, or an event."""
     try:
         return encode_value(value)
     except TypeError:
         pass
-    return encode_value(_plain(value, (), True))
+    return encode_value(_to_plain(value, (), True))
 
 
 def encode_output(value: Any) -> bytes:
-    """Encodes a result or an event from feature level 16 on. Accepts what :func:`sent_value` does, plus every
-    type that a typed table can hold."""
+    """Encodes a result or an event from feature level 16 on. Accepts what :func:`encode_sent_value` does,
+    plus every type that a typed table can hold."""
     try:
-        return sent_value(value)
+        return encode_sent_value(value)
     except TypeError:
         pass
-    from quorate.primitives.wire.typed_codec import plain_form  # Imported lazily, because it loads msgspec.
+    from quorate.primitives.wire.typed_codec import (
+        to_plain_form,  # Imported lazily, because it loads msgspec.
+    )
 
-    return encode_value(plain_form(value))
+    return encode_value(to_plain_form(value))
 
 
 def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
@@ -79,14 +81,14 @@ def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
     except TypeError:
         pass
     # Imported lazily, because it loads msgspec.
-    from quorate.primitives.wire.typed_codec import check_models, plain_form
+    from quorate.primitives.wire.typed_codec import check_models, to_plain_form
 
-    data = encode_value(plain_form(arguments))
+    data = encode_value(to_plain_form(arguments))
     check_models(arguments)
     return data
 
 
-def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
+def _to_plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
     """Returns a copy of ``value`` that contains only encodable types. Other types are converted if
     ``converts`` is true, and otherwise raise a TypeError that names their ``path``."""
     if type(value) in _SCALARS or isinstance(value, datetime):
@@ -97,24 +99,24 @@ def _plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
     if len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if type(value) is list:
-        return [_plain(part, (*path, at), converts) for at, part in enumerate(value)]
+        return [_to_plain(part, (*path, at), converts) for at, part in enumerate(value)]
     if type(value) is dict:
         copy: dict[object, object] = {}
-        for given, part in value.items():
-            key = as_builtin(given) if converts else given
+        for original_key, part in value.items():
+            key = as_builtin(original_key) if converts else original_key
             if type(key) is not str:
-                text = f"{where(path)} has a key of type {type(key).__name__}; dicts' keys are str"
+                text = f"{describe_path(path)} has a key of type {type(key).__name__}; dicts' keys are str"
                 raise TypeError(f"{text}: write str(key), or use a list of pairs")
-            copy[key] = _plain(part, (*path, key), converts)
+            copy[key] = _to_plain(part, (*path, key), converts)
         return copy
-    converted = _converted(value) if converts else value
+    converted = _convert_one_level(value) if converts else value
     if converted is value:
-        text = f"{where(path)} is of type {type(value).__name__}, which cannot be stored"
-        raise TypeError(f"{text}: convert it {_remedy(value)}")
-    return _plain(converted, path, converts)
+        text = f"{describe_path(path)} is of type {type(value).__name__}, which cannot be stored"
+        raise TypeError(f"{text}: convert it {_suggest_conversion(value)}")
+    return _to_plain(converted, path, converts)
 
 
-def _converted(value: Any) -> Any:
+def _convert_one_level(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if is_dataclass(type(value)):
@@ -126,7 +128,7 @@ def _converted(value: Any) -> Any:
     return as_builtin(value)
 
 
-def _remedy(value: object) -> str:
+def _suggest_conversion(value: object) -> str:
     name = type(value).__name__
     if isinstance(value, Enum):
         return f"with value.value, and back with {name}(stored)"

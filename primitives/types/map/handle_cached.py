@@ -15,7 +15,7 @@ import anyio
 
 from quorate.primitives.errors import Deleted, PermissionDenied, QuorateError
 from quorate.primitives.handles.handle import Handle
-from quorate.primitives.handles.keeping import Keeping
+from quorate.primitives.handles.keeping import MaintainedBlock
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import BUFFER_BYTES_MAX, Watch
@@ -23,7 +23,7 @@ from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.public import publish
 from quorate.primitives.wire.unreadable import Unreadable
 
-_GONE: Final = object()
+_TOMBSTONE: Final = object()
 """The tombstone of a removed key."""
 
 
@@ -59,7 +59,7 @@ class CachedMap(Mapping[Any, V]):
         """The error that ended the cache's updates for good, or None while it is still updated."""
         self._process: Final[ProcessLocal[None]] = ProcessLocal()
 
-    def _current(self) -> dict[Any, V]:
+    def _refresh_entries(self) -> dict[Any, V]:
         """Applies the changes that have arrived, and returns the entries. Other threads may see tombstones in
         them."""
         # Raise here, since cancellation reaches neither threads nor readers outside the block.
@@ -69,7 +69,7 @@ class CachedMap(Mapping[Any, V]):
             raise PermissionDenied(denial)
         if self._process.is_inherited:
             raise RuntimeError(
-                f"these entries follow the map only in process {self._process.creator}, from which this one"
+                f"these entries follow the map only in process {self._process.creator_pid}, from which this one"
                 " was forked: call cached() here"
             )
         if (events := self._events) is not None:
@@ -87,30 +87,30 @@ class CachedMap(Mapping[Any, V]):
         # The watch raises the error again when the cache's task asks for the next event.
         with suppress(QuorateError):
             while event is not None:
-                self._note(event, changes)
+                self._collect_change(event, changes)
                 event = events.take()
-        self._publish(changes)
+        self._apply_changes(changes)
 
-    def _note(self, event: Event, changes: dict[Any, Any]) -> None:
+    def _collect_change(self, event: Event, changes: dict[Any, Any]) -> None:
         keys = self._partitions.setdefault(event.partition, set())
         if event.kind in ("put", "listed", "joined", "updated", "lost"):
             changes[event.key] = event.value
             keys.add(event.key)
         elif event.kind in ("removed", "expired", "left"):
-            changes[event.key] = _GONE
+            changes[event.key] = _TOMBSTONE
             keys.discard(event.key)
         elif event.kind == "cleared":
-            changes.update(dict.fromkeys(keys, _GONE))
+            changes.update(dict.fromkeys(keys, _TOMBSTONE))
             keys.clear()
 
-    def _publish(self, changes: dict[Any, Any]) -> None:
-        gone = [key for key, value in changes.items() if value is _GONE]
-        self._size += sum(key not in self._entries for key in changes) - len(gone)
+    def _apply_changes(self, changes: dict[Any, Any]) -> None:
+        removed_keys = [key for key, value in changes.items() if value is _TOMBSTONE]
+        self._size += sum(key not in self._entries for key in changes) - len(removed_keys)
         self._entries |= changes
-        for key in gone:
+        for key in removed_keys:
             del self._entries[key]
 
-    async def _keep(self, ready: anyio.Event) -> None:
+    async def _keep_lease(self, ready: anyio.Event) -> None:
         """Opens a watch, loads its initial listing, and applies its events until it ends. The old entries
         stay visible until the listing is complete."""
         try:
@@ -118,7 +118,7 @@ class CachedMap(Mapping[Any, V]):
             # would overflow in a burst.
             async with self._watch(initial=True, progress=True, buffer_bytes=BUFFER_BYTES_MAX) as events:
                 events._keep_writes_whole()
-                await self._list(events)
+                await self._load_listing(events)
                 self._events = events
                 # Keep this watch across a deletion: the client's calls would not wait for a new watch and its
                 # listing.
@@ -127,28 +127,28 @@ class CachedMap(Mapping[Any, V]):
                 async for event in events:
                     self._catch_up(events, event)
         except Deleted:
-            self._publish(dict.fromkeys(self._entries, _GONE))
+            self._apply_changes(dict.fromkeys(self._entries, _TOMBSTONE))
             raise
         finally:
             self._events = None
 
-    async def _list(self, events: Watch) -> None:
-        changes = dict.fromkeys(self._entries, _GONE)
+    async def _load_listing(self, events: Watch) -> None:
+        changes = dict.fromkeys(self._entries, _TOMBSTONE)
         self._partitions = {}
         while events.is_listing:
-            self._note(await anext(events), changes)
+            self._collect_change(await anext(events), changes)
         while (event := events.take()) is not None:
-            self._note(event, changes)
-        self._publish(changes)
+            self._collect_change(event, changes)
+        self._apply_changes(changes)
 
-    def _end(self, error: Exception | None) -> None:
+    def _find_end_entry(self, error: Exception | None) -> None:
         self._error = error
 
     def __getitem__(self, key: Any) -> V:
         """Returns the value of ``key``. Like ``get``, raises Unreadable if the stored bytes are not a valid
         value."""
-        value = self._current()[key]
-        if value is _GONE:
+        value = self._refresh_entries()[key]
+        if value is _TOMBSTONE:
             raise KeyError(key)
         if isinstance(value, Unreadable):
             what = f"the value of {key!r} in the map {self._name!r}"
@@ -156,10 +156,10 @@ class CachedMap(Mapping[Any, V]):
         return value
 
     def __contains__(self, key: object) -> bool:
-        return self._current().get(key, _GONE) is not _GONE
+        return self._refresh_entries().get(key, _TOMBSTONE) is not _TOMBSTONE
 
     def __len__(self) -> int:
-        self._current()
+        self._refresh_entries()
         return self._size
 
     def __iter__(self) -> Iterator[Any]:
@@ -170,7 +170,9 @@ class CachedMap(Mapping[Any, V]):
         """Returns the current entries as a dict, with all of an atomic write or none of it. Like a listing,
         it has an ``Unreadable`` in place of an invalid value. ``dict(entries)`` is not atomic, and raises
         KeyError if an entry is removed meanwhile."""
-        return {key: value for key, value in self._current().copy().items() if value is not _GONE}
+        return {
+            key: value for key, value in self._refresh_entries().copy().items() if value is not _TOMBSTONE
+        }
 
     def items(self) -> ItemsView[Any, V]:
         """Returns a snapshot of the current keys and values. Later changes do not show in it."""
@@ -184,17 +186,17 @@ class CachedMap(Mapping[Any, V]):
         return f"<cached map of {self._size} entries>"
 
 
-class Caching(Keeping[CachedMap[Any]]):
+class CacheContext(MaintainedBlock[CachedMap[Any]]):
     """An async context manager that keeps a :class:`CachedMap` up to date during a block. ``watch`` is the
     ``watch`` method of the primitive's handle."""
 
     def __init__(self, handle: Handle, watch: Callable[..., Watch]) -> None:
-        def make() -> CachedMap[Any]:
+        def make_cache() -> CachedMap[Any]:
             cached: CachedMap[Any] = CachedMap()
             cached._name, cached._get_denial, cached._watch = handle.name, handle._port._get_denial, watch
             return cached
 
-        super().__init__(make)
+        super().__init__(make_cache)
 
 
 publish(CachedMap)

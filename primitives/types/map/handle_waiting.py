@@ -10,7 +10,7 @@ from typing import Final, Generic, Protocol, TypeVar
 import anyio
 
 from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
-from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
@@ -21,7 +21,7 @@ KEYS_WATCHED_MAX: Final = 256
 serves at most 4,096 watches per connection."""
 
 
-class Revised(Protocol):
+class HasRevision(Protocol):
     """An entry that has a revision."""
 
     @property
@@ -29,7 +29,7 @@ class Revised(Protocol):
         """The revision of the entry's value."""
 
 
-E = TypeVar("E", bound=Revised)
+E = TypeVar("E", bound=HasRevision)
 
 
 class KeyWait(Generic[E]):
@@ -55,55 +55,57 @@ class KeyWait(Generic[E]):
 
     async def wait(self) -> dict[Key, E | None]:
         """Waits for the changes, and returns the keys that have changed, with their entries."""
-        await self._look(list(self._unchanged))
+        await self._check_keys(list(self._unchanged))
         if not self._is_over:
             encoded = {key: encode_key(key) for key in self._unchanged}
             with anyio.CancelScope() as scope:
                 if len(encoded) > KEYS_WATCHED_MAX:
-                    await self._follow(scope, set(encoded), prefix=_common_prefix(list(encoded.values())))
+                    await self._watch_keys(scope, set(encoded), prefix=_common_prefix(list(encoded.values())))
                 else:
-                    await together([partial(self._follow, scope, {key}, key=encoded[key]) for key in encoded])
+                    await run_concurrently(
+                        [partial(self._watch_keys, scope, {key}, key=encoded[key]) for key in encoded]
+                    )
         return self._changed
 
     @property
     def _is_over(self) -> bool:
         return not self._unchanged if self._needs_all else bool(self._changed)
 
-    async def _look(self, keys: list[Key]) -> None:
+    async def _check_keys(self, keys: list[Key]) -> None:
         for key, entry in zip(keys, await self._read(keys), strict=True):
             if (0 if entry is None else entry.revision) != self._unchanged[key]:
                 self._changed[key] = entry
                 del self._unchanged[key]
 
-    async def _follow(self, scope: anyio.CancelScope, keys: set[Key], **selection: bytes) -> None:
+    async def _watch_keys(self, scope: anyio.CancelScope, keys: set[Key], **selection: bytes) -> None:
         """Watches until all ``keys`` have changed. Cancels ``scope`` when the whole call is over."""
         while keys:
             with suppress(Compacted, Deleted, WatchOverflow), Patience(False):
                 async with self._watch(**selection) as events:
                     # Check all keys once, since they may have changed before the watch began.
-                    suspects = set(keys)
+                    keys_to_check = set(keys)
                     while True:
-                        await self._look(list(suspects))
-                        keys -= suspects - self._unchanged.keys()
+                        await self._check_keys(list(keys_to_check))
+                        keys -= keys_to_check - self._unchanged.keys()
                         if self._is_over:
                             scope.cancel()
                         if self._is_over or not keys:
                             return
-                        suspects = await _concerned(events, keys)
+                        keys_to_check = await _wait_for_affected_keys(events, keys)
 
 
-async def _concerned(events: Watch, keys: set[Key]) -> set[Key]:
+async def _wait_for_affected_keys(events: Watch, keys: set[Key]) -> set[Key]:
     """Waits for events that affect any of ``keys``, and returns the affected keys."""
-    found: set[Key] = set()
-    while not found:
+    affected_keys: set[Key] = set()
+    while not affected_keys:
         event: Event | None = await anext(events)
         while event is not None:
             if event.key is None:
                 return set(keys)
             if event.key in keys:
-                found.add(event.key)
+                affected_keys.add(event.key)
             event = events.take()
-    return found
+    return affected_keys
 
 
 def _common_prefix(keys: list[bytes]) -> bytes:

@@ -16,40 +16,40 @@ from quorate.primitives.types.value.machine import ValueMachine
 from quorate.primitives.wire.transaction_records import Part, PartKind
 
 
-def written_before(call: Part, earlier: Sequence[Part]) -> bytes | None:
+def find_earlier_write(call: Part, earlier: Sequence[Part]) -> bytes | None:
     """Returns the last value that the ``earlier`` calls write to the entry or value that ``call`` reads, or
     None if they write none. All calls are for one primitive. Their arguments need not be valid."""
     for part in reversed(earlier):
-        if part.kind != PartKind.QUERY and (written := _written(part, call.args[:1])) is not None:
+        if part.kind != PartKind.QUERY and (written := _find_written_value(part, call.args[:1])) is not None:
             return written
     return None
 
 
-def _written(part: Part, key: list[Any]) -> bytes | None:
+def _find_written_value(part: Part, key: list[Any]) -> bytes | None:
     if part.type == ValueMachine.TYPE:
         if part.op == ValueOp.COMPARE_AND_SET:
-            return part.body[_length(part, 1) :]
+            return part.body[_read_length_arg(part, 1) :]
         return part.body if part.op == ValueOp.SET else None
     if part.type not in (MapMachine.TYPE, SortedMapMachine.TYPE):
         return None
     if part.op in (Op.PUT_MANY, Op.PUT_MANY_FOR):
-        written: bytes | None = None
+        last_value: bytes | None = None
         start = 0
-        for at in range(1 if part.op == Op.PUT_MANY else 2, len(part.args), 2):
-            end = start + _length(part, at + 1)
-            if [part.args[at]] == key:
-                written = part.body[start:end]
+        for arg_index in range(1 if part.op == Op.PUT_MANY else 2, len(part.args), 2):
+            end = start + _read_length_arg(part, arg_index + 1)
+            if [part.args[arg_index]] == key:
+                last_value = part.body[start:end]
             start = end
-        return written
+        return last_value
     if part.args[:1] != key:
         return None
     if part.op in (Op.COMPARE_AND_SET, Op.COMPARE_AND_SET_FOR):
-        return part.body[_length(part, 2) :]
+        return part.body[_read_length_arg(part, 2) :]
     return part.body if part.op in (Op.PUT, Op.PUT_FOR) else None
 
 
-def _length(part: Part, at: int) -> int:
-    """Returns the length argument at position ``at``, or 0 if it is missing or is not a valid length within
-    the body."""
-    length = part.args[at] if at < len(part.args) else None
+def _read_length_arg(part: Part, index: int) -> int:
+    """Returns the length argument at position ``index``, or 0 if it is missing or is not a valid length
+    within the body."""
+    length = part.args[index] if index < len(part.args) else None
     return length if type(length) is int and 0 <= length <= len(part.body) else 0

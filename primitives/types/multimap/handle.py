@@ -9,19 +9,25 @@ from typing import Any, Final, Generic
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
-from quorate.primitives.handles.forms import Sought
-from quorate.primitives.handles.gathering import beforehand, check_whole
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, partitioning, together
-from quorate.primitives.handles.items import Paged
+from quorate.primitives.handles.forms import SoughtValue
+from quorate.primitives.handles.gathering import call_outside_transaction, check_fits_in_step
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    ReadLevel,
+    choose_partitioning,
+    run_concurrently,
+)
+from quorate.primitives.handles.items import PagedIterator
 from quorate.primitives.handles.many import (
-    Source,
-    Walk,
+    PartitionScan,
+    QuerySource,
+    call_all_partitions,
+    check_collection,
+    count_fitting,
     encode_all,
-    everywhere,
-    fitting,
     query_all,
     send_many,
-    several,
 )
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
@@ -29,15 +35,15 @@ from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
-from quorate.primitives.types.multimap.handle_order import keeping_turn, wait_for_turn
+from quorate.primitives.types.multimap.handle_order import hold_write_order, wait_for_turn
 from quorate.primitives.types.multimap.machine import (
     EMPTIED,
     MultimapMachine,
     Op,
     QueryOp,
+    encode_place,
+    encode_place_prefix,
     key_of,
-    place,
-    within_place,
 )
 from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
@@ -51,53 +57,58 @@ filling a key would take quadratic time."""
 _KEYS_AT_ONCE: Final = 64
 
 
-def _key(place: bytes) -> Any:
-    return read_key(key_of(place))
+def _decode_key(row_key: bytes) -> Any:
+    return read_key(key_of(row_key))
 
 
-def _concerns(data: bytes, event: StreamEvent) -> bool:
-    return key_of(event.key) == data
+def _is_event_for_key(encoded_key: bytes, event: StreamEvent) -> bool:
+    return key_of(event.key) == encoded_key
 
 
-def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, Sought]:
+def _encode_pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, SoughtValue]:
     if isinstance(item, (str, bytes, int)):
         raise TypeError(f"put_many takes pairs of a key and a value, not {item!r}")
     key, value = item
-    return encode_key(key), Sought(codec, value, normal=True)
+    return encode_key(key), SoughtValue(codec, value, normal=True)
 
 
-class _Values(Paged[Any]):
+class _Values(PagedIterator[Any]):
     """Iterates over the values of one key."""
 
-    __slots__ = ("_after", "_data", "_made", "_more", "_source")
+    __slots__ = ("_after", "_decode", "_encoded_key", "_has_more", "_source")
 
     def __init__(
-        self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel, made: Callable[[bytes], Any]
+        self,
+        port: ClientPort,
+        ref: Reference,
+        encoded_key: bytes,
+        read: ReadLevel,
+        decode: Callable[[bytes], Any],
     ) -> None:
         super().__init__()
-        self._made: Final = made
-        self._source: Final = Source(port, ref, read)
-        self._data: Final = data
+        self._decode: Final = decode
+        self._source: Final = QuerySource(port, ref, read)
+        self._encoded_key: Final = encoded_key
         self._after = b""
-        self._more = True
+        self._has_more = True
 
-    def _item(self, row: tuple[bytes, bytes]) -> Any:
-        return self._made(row[1])
+    def _row_to_item(self, row: tuple[bytes, bytes]) -> Any:
+        return self._decode(row[1])
 
-    async def _turn(self) -> None:
-        if not self._more:
+    async def _fetch_page(self) -> None:
+        if not self._has_more:
             raise StopAsyncIteration
-        args = [self._data, self._after, PAGE_ROWS_MAX]
-        answer = await self._source.query(QueryOp.VALUES, args, key=self._data)
-        rows, self._more = ([], False) if answer is None else decode_page(answer.result)
+        args = [self._encoded_key, self._after, PAGE_ROWS_MAX]
+        answer = await self._source.query(QueryOp.VALUES, args, key=self._encoded_key)
+        rows, self._has_more = ([], False) if answer is None else decode_page(answer.result)
         self._rows.extend(rows)
         self._after = rows[-1][0] if rows else b""
 
 
-def _events(codec: Codec) -> EventShape:
+def _make_event_shape(codec: Codec) -> EventShape:
     return EventShape(
         value=codec.read,
-        key=_key,
+        key=_decode_key,
         kinds={EMPTIED: "emptied"},
         page=QueryOp.PAGE,
         row=lambda key, row: (codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])),
@@ -150,8 +161,8 @@ class Multimap(WatchedHandle, Generic[V]):
 
     TYPE = MultimapMachine.TYPE
     NAME = MultimapMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _make_event_shape(PLAIN)
+    _shape = staticmethod(_make_event_shape)
 
     __slots__ = ()
 
@@ -166,16 +177,16 @@ class Multimap(WatchedHandle, Generic[V]):
         pinned: bool = False,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        created, config = partitioning(partitions, pinned, None)
+        partition_count, config = choose_partitioning(partitions, pinned, None)
         super().__init__(
-            port, namespace, name, partitions=created, config=config, read=read, codec=codec_of(type)
+            port, namespace, name, partitions=partition_count, config=config, read=read, codec=codec_of(type)
         )
 
     async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put, or an empty list. Up to 1,000
         values and 256 KiB are read atomically; for more, see :meth:`values`."""
         if (step := self._port.gathering.step) is not None:
-            step.depend_on(partial(_concerns, encode_key(key)))
+            step.depend_on(partial(_is_event_for_key, encode_key(key)))
         return [value async for value in self.values(key, read=read)]
 
     def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
@@ -186,68 +197,80 @@ class Multimap(WatchedHandle, Generic[V]):
 
     async def count(self, key: Key, *, read: ReadLevel | None = None) -> int:
         """Returns how many values ``key`` has."""
-        data = encode_key(key)
-        answer = await self._port.query(self._ref, QueryOp.COUNT, [data], key=data, read=read or self._read)
+        encoded_key = encode_key(key)
+        answer = await self._port.query(
+            self._ref, QueryOp.COUNT, [encoded_key], key=encoded_key, read=read or self._read
+        )
         return 0 if answer is None else int(U64.unpack(answer.result)[0])
 
     @single_request(READ)
     async def contains(self, key: Key, value: V, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has ``value``."""
-        data, sought, level = encode_key(key), Sought(self._codec, value, normal=True), read or self._read
+        encoded_key, sought, level = (
+            encode_key(key),
+            SoughtValue(self._codec, value, normal=True),
+            read or self._read,
+        )
         if not self._has_forms(sought):
-            return await self._contains(data, sought.encoded, level)
+            return await self._contains(encoded_key, sought.encoded, level)
 
         async def find() -> bytes | None:
-            if await self._contains(data, sought.encoded, level):
+            if await self._contains(encoded_key, sought.encoded, level):
                 return sought.encoded
-            return await self._find_form(data, sought, level)
+            return await self._find_form(encoded_key, sought, level)
 
         if self._port.gathering.step is None:
             return await find() is not None
-        found = await beforehand(self._port, find)
-        return await self._contains(data, found or sought.encoded, level)
+        stored_form = await call_outside_transaction(self._port, find)
+        return await self._contains(encoded_key, stored_form or sought.encoded, level)
 
-    def _has_forms(self, sought: Sought) -> bool:
+    def _has_forms(self, sought: SoughtValue) -> bool:
         """Whether an equal value could be stored in another encoding. Never true without ``type=``: then only
         the order of dict keys can differ, and the state machine ignores that."""
         return self._codec is not PLAIN and sought.has_forms
 
-    async def _find_form(self, data: bytes, sought: Sought, level: ReadLevel) -> bytes | None:
+    async def _find_form(self, encoded_key: bytes, sought: SoughtValue, level: ReadLevel) -> bytes | None:
         if self._has_forms(sought):
-            async for stored in _Values(self._port, self._ref, data, level, bytes):
+            async for stored in _Values(self._port, self._ref, encoded_key, level, bytes):
                 if sought.matches(stored):
                     return bytes(stored)
         return None
 
-    async def _as_stored(self, pairs: list[tuple[bytes, Sought]]) -> list[bytes]:
+    async def _choose_encodings(self, pairs: list[tuple[bytes, SoughtValue]]) -> list[bytes]:
         """Returns the bytes to put for each (key, value) pair. If the key already has an equal value, returns
         that value's stored bytes, so that the state machine recognizes the duplicate."""
         bodies = [sought.encoded for _, sought in pairs]
         by_key: dict[bytes, list[int]] = {}
-        for at, (data, sought) in enumerate(pairs):
+        for index, (encoded_key, sought) in enumerate(pairs):
             if self._has_forms(sought):
-                by_key.setdefault(data, []).append(at)
+                by_key.setdefault(encoded_key, []).append(index)
 
-        async def look(data: bytes) -> None:
-            answer = await self._port.query(self._ref, QueryOp.VALUES, [data, b"", COMPARED_MAX], key=data)
+        async def match_stored_forms(encoded_key: bytes) -> None:
+            answer = await self._port.query(
+                self._ref, QueryOp.VALUES, [encoded_key, b"", COMPARED_MAX], key=encoded_key
+            )
             if answer is not None and (rows := decode_page(answer.result)[0]):
-                forms = {self._codec.identity(stored): stored for _, stored in rows}
-                own = await encode_all(self._port, self._codec.identity, [bodies[at] for at in by_key[data]])
-                for at, identity in zip(by_key[data], own, strict=True):
-                    bodies[at] = forms.get(identity, bodies[at])
+                forms = {self._codec.canonicalize(stored): stored for _, stored in rows}
+                identities = await encode_all(
+                    self._port, self._codec.canonicalize, [bodies[at] for at in by_key[encoded_key]]
+                )
+                for index, identity in zip(by_key[encoded_key], identities, strict=True):
+                    bodies[index] = forms.get(identity, bodies[index])
 
-        looks = [partial(look, data) for data in by_key]
+        lookups = [partial(match_stored_forms, data) for data in by_key]
 
-        async def look_everywhere() -> None:
-            for start in range(0, len(looks), _KEYS_AT_ONCE):
-                await together(looks[start : start + _KEYS_AT_ONCE])
+        async def run_lookups() -> None:
+            for start in range(0, len(lookups), _KEYS_AT_ONCE):
+                await run_concurrently(lookups[start : start + _KEYS_AT_ONCE])
 
-        if looks:
-            await beforehand(self._port, look_everywhere)
+        if lookups:
+            await call_outside_transaction(self._port, run_lookups)
         return bodies
 
-    async def _contains(self, data: bytes, body: bytes, level: ReadLevel) -> bool:
-        answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], body, key=data, read=level)
+    async def _contains(self, encoded_key: bytes, body: bytes, level: ReadLevel) -> bool:
+        answer = await self._port.query(
+            self._ref, QueryOp.CONTAINS, [encoded_key], body, key=encoded_key, read=level
+        )
         return answer is not None and answer.code == Code.OK
 
     @single_request(READ)
@@ -259,14 +282,14 @@ class Multimap(WatchedHandle, Generic[V]):
     async def put(self, key: Key, value: V) -> bool:
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
-        data, sought = encode_key(key), Sought(self._codec, value, normal=True)
+        encoded_key, sought = encode_key(key), SoughtValue(self._codec, value, normal=True)
         if self._has_forms(sought):
-            async with keeping_turn(self._port, self._ref):
-                (body,) = await self._as_stored([(data, sought)])
+            async with hold_write_order(self._port, self._ref):
+                (body,) = await self._choose_encodings([(encoded_key, sought)])
         else:
             body = sought.encoded
             await wait_for_turn(self._port, self._ref)
-        answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
+        answer = await self._port.command(self._ref, Op.PUT, [encoded_key, len(body)], body, key=encoded_key)
         return bool(U32.unpack(answer.result)[0])
 
     async def put_many(self, items: Iterable[tuple[Key, V]]) -> int:
@@ -275,8 +298,8 @@ class Multimap(WatchedHandle, Generic[V]):
         commands may have taken effect."""
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
-        pairs = await encode_all(self._port, lambda item: _pair(self._codec, item), items)
-        keys, values = [key for key, _ in pairs], await self._as_stored(pairs)
+        pairs = await encode_all(self._port, lambda item: _encode_pair(self._codec, item), items)
+        keys, values = [key for key, _ in pairs], await self._choose_encodings(pairs)
         answers = await self._put_all(keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
 
@@ -286,13 +309,13 @@ class Multimap(WatchedHandle, Generic[V]):
 
     async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
-        data, sought = encode_key(key), Sought(self._codec, value, normal=True)
+        encoded_key, sought = encode_key(key), SoughtValue(self._codec, value, normal=True)
         await wait_for_turn(self._port, self._ref)
         return await sought.command(
             self._port,
-            lambda form: ([data], form),
-            partial(self._port.command, self._ref, Op.REMOVE, key=data),
-            partial(self._find_form, data, sought, LINEARIZABLE),
+            lambda form: ([encoded_key], form),
+            partial(self._port.command, self._ref, Op.REMOVE, key=encoded_key),
+            partial(self._find_form, encoded_key, sought, LINEARIZABLE),
         )
 
     async def remove_all(self, key: Key) -> int:
@@ -304,36 +327,43 @@ class Multimap(WatchedHandle, Generic[V]):
 
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
         :meth:`put_many`; if the call fails, some may be missing."""
-        values = several(values, "replace_values", "values")
-        data, encoded = encode_key(key), await encode_all(self._port, self._codec.encode_normal, values)
+        values = check_collection(values, "replace_values", "values")
+        encoded_key, encoded = (
+            encode_key(key),
+            await encode_all(self._port, self._codec.encode_normal, values),
+        )
         end = min(PUT_MANY_MAX, len(encoded))
-        end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
-        check_whole(self._port, end, len(encoded))
-        args = [data, *(len(value) for value in encoded[:end])]
+        end = count_fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
+        check_fits_in_step(self._port, end, len(encoded))
+        args = [encoded_key, *(len(value) for value in encoded[:end])]
         await wait_for_turn(self._port, self._ref)
-        answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
+        answer = await self._port.command(
+            self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=encoded_key
+        )
         rest = encoded[end:]
-        await self._put_all([data] * len(rest), rest)
+        await self._put_all([encoded_key] * len(rest), rest)
         return int(U64.unpack(answer.result)[0])
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of all values. The partitions are counted separately, not atomically."""
-        return (await self._sizes(read))[0]
+        return (await self._count_values_and_keys(read))[0]
 
     async def key_count(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of keys that have values. The partitions are counted separately, not
         atomically."""
-        return (await self._sizes(read))[1]
+        return (await self._count_values_and_keys(read))[1]
 
-    async def _sizes(self, read: ReadLevel | None) -> tuple[int, int]:
-        found = await query_all(self._port, self._ref, QueryOp.SIZE, read or self._read)
-        values, keys = (sum([int(U64.unpack_from(one, at)[0]) for one in found]) for at in (0, U64.size))
+    async def _count_values_and_keys(self, read: ReadLevel | None) -> tuple[int, int]:
+        partition_sizes = await query_all(self._port, self._ref, QueryOp.SIZE, read or self._read)
+        values, keys = (
+            sum([int(U64.unpack_from(one, at)[0]) for one in partition_sizes]) for at in (0, U64.size)
+        )
         return values, keys
 
     async def clear(self) -> None:
         """Removes all values of all keys. The partitions are cleared separately, not atomically."""
         await wait_for_turn(self._port, self._ref)
-        await everywhere(
+        await call_all_partitions(
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
@@ -341,22 +371,22 @@ class Multimap(WatchedHandle, Generic[V]):
         """Iterates with ``async for`` over pairs of a key and one of its values. The values of a key come one
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.PAGE,
-            lambda place, row: (_key(place), self._codec.read(row[U64.size :])),
+            lambda place, row: (_decode_key(place), self._codec.read(row[U64.size :])),
             values=True,
             read=read or self._read,
         )
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates with ``async for`` over the keys that have values, each once, in no particular order."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.KEYS,
-            lambda place, _: _key(place),
+            lambda place, _: _decode_key(place),
             values=False,
             read=read or self._read,
         )
@@ -384,9 +414,9 @@ class Multimap(WatchedHandle, Generic[V]):
         """
         if key is not None and prefix is not None:
             raise ValueError("a watch takes a key or a prefix, not both")
-        within = None if prefix is None else within_place(encode_key(prefix))
+        encoded_prefix = None if prefix is None else encode_place_prefix(encode_key(prefix))
         return self._watch(
-            prefix=within if key is None else place(encode_key(key)),
+            prefix=encoded_prefix if key is None else encode_place(encode_key(key)),
             position=position,
             initial=initial,
             previous=previous,

@@ -12,34 +12,34 @@ import anyio
 from quorate.primitives.handles.gathering import Gathering, GatheringPort
 from quorate.primitives.handles.reference import Reference
 
-_LINES: Final[dict[tuple[Gathering, str, str], deque[anyio.Event]]] = {}
+_PENDING_WRITES: Final[dict[tuple[Gathering, str, str], deque[anyio.Event]]] = {}
 """For each (client, namespace, name), the queue of writes that have begun but are not sent yet."""
 
 
 @asynccontextmanager
-async def keeping_turn(port: GatheringPort, ref: Reference) -> AsyncIterator[None]:
+async def hold_write_order(port: GatheringPort, ref: Reference) -> AsyncIterator[None]:
     """Reserves a write's position in the send order. Later writes are held back during the block, and leaving
     it waits for the earlier ones. Send the write immediately after the block."""
     if port.gathering.step is not None:
         yield
         return
-    place, turn = (port.gathering, ref.namespace, ref.name), anyio.Event()
-    line = _LINES.setdefault(place, deque())
-    line.append(turn)
+    queue_key, turn = (port.gathering, ref.namespace, ref.name), anyio.Event()
+    queue = _PENDING_WRITES.setdefault(queue_key, deque())
+    queue.append(turn)
     try:
         yield
-        if line[0] is not turn:
+        if queue[0] is not turn:
             await turn.wait()
     finally:
-        line.remove(turn)
-        if line:
-            line[0].set()
+        queue.remove(turn)
+        if queue:
+            queue[0].set()
         else:
-            del _LINES[place]
+            del _PENDING_WRITES[queue_key]
 
 
 async def wait_for_turn(port: GatheringPort, ref: Reference) -> None:
     """Waits until the earlier writes are sent."""
-    if (port.gathering, ref.namespace, ref.name) in _LINES:
-        async with keeping_turn(port, ref):
+    if (port.gathering, ref.namespace, ref.name) in _PENDING_WRITES:
+        async with hold_write_order(port, ref):
             pass

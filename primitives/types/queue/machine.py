@@ -24,11 +24,11 @@ from quorate.primitives.replicated.arguments import (
     CONDITION,
     PENDING,
     TOO_LARGE,
-    asks_page,
     bad_op,
-    cut,
+    is_page_request,
+    split_values,
 )
-from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, VALUE_BYTES_MAX
@@ -45,7 +45,7 @@ from quorate.primitives.wire.operations import (
 )
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
-from quorate.primitives.wire.succession import after_loss
+from quorate.primitives.wire.succession import choose_successor_start
 
 OFFER_MANY_MAX: Final = 200
 """The most elements that one OFFER_MANY command appends."""
@@ -75,13 +75,13 @@ class QueryOp:
 _STATE_TABLE: Final = 0
 _ELEMENTS: Final = 1
 """Index, 8 bytes → id of the event that has the value."""
-_LINE: Final = Line(2)
+_WAIT_QUEUE: Final = WaitQueue(2)
 
 _STATE: Final = struct.Struct(">QQQQQI?")
 _BAD_OP: Final = bad_op("queue")
 _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for elements of this queue")
-_DROP: Final = b"\x00"
-_SERVE: Final = b"\x01"
+_DROP_TIMER: Final = b"\x00"
+_SERVE_TIMER: Final = b"\x01"
 
 
 class _State(NamedTuple):
@@ -103,41 +103,41 @@ class _State(NamedTuple):
     """Whether a timer is armed to remove cleared elements."""
 
 
-def _state(view: View) -> _State:
+def _load_state(view: View) -> _State:
     row = view.view(_STATE_TABLE).get(b"")
     return _State() if row is None else tuple.__new__(_State, _STATE.unpack(row))
 
 
 def count_elements(view: View) -> int:
     """Returns the queue's size."""
-    return _state(view).size
+    return _load_state(view).size
 
 
 def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
 
 
-def raised(row: bytes, at: int) -> bytes:
+def advance_state_row(row: bytes, revision: int) -> bytes:
     """Returns the queue's state row with its next index advanced, so that indexes are not reused in a cluster
-    that has lost writes and continues at the revision ``at``."""
+    that has lost writes and continues at the revision ``revision``."""
     state: _State = tuple.__new__(_State, _STATE.unpack(row))
-    return _STATE.pack(*state._replace(tail=min(INT_MAX, after_loss(state.tail, at))))
+    return _STATE.pack(*state._replace(tail=min(INT_MAX, choose_successor_start(state.tail, revision))))
 
 
-def _first(view: View, state: _State) -> tuple[bytes, bytes]:
+def _find_first(view: View, state: _State) -> tuple[bytes, bytes]:
     """Returns the index and event id of the first element. The queue must not be empty."""
     elements, head = view.view(_ELEMENTS), U64.pack(state.head)
     event_id = elements.get(head)
     if event_id is not None:  # The usual case; a scan would have to read the store.
         return head, event_id
-    found = next(elements.scan(head), None)
-    if found is None:
+    first_row = next(elements.scan(head), None)
+    if first_row is None:
         raise InvariantViolation(f"a queue lacks {state.size} elements that it counts")
-    return found
+    return first_row
 
 
-def _value(view: View, event_id: bytes) -> bytes:
-    value = view.event(event_id)
+def _load_value(view: View, event_id: bytes) -> bytes:
+    value = view.get_event_value(event_id)
     if value is None:
         raise InvariantViolation("an element without the event that offered it")
     return value
@@ -148,39 +148,39 @@ def _append(ctx: Context, index: bytes, value: bytes) -> None:
     ctx.table(_ELEMENTS).put(index, event_id)
 
 
-def _shift(ctx: Context, state: _State) -> tuple[_State, Result]:
+def _pop_first(ctx: Context, state: _State) -> tuple[_State, Result]:
     """Removes the first element. Returns the new state and the answer. The queue must not be empty."""
-    index, event_id = _first(ctx, state)
+    index, event_id = _find_first(ctx, state)
     ctx.table(_ELEMENTS).delete(index)
     ctx.emit(EventKind.REMOVED, index, previous=event_id)
     state = state._replace(head=U64.unpack(index)[0] + 1, size=state.size - 1)
-    return state, (Code.OK, index + _value(ctx, event_id))
+    return state, (Code.OK, index + _load_value(ctx, event_id))
 
 
-def _serve(ctx: Context, state: _State) -> None:
+def _serve_waiters(ctx: Context, state: _State) -> None:
     """Delivers elements to waiters and saves the state. After ``SLICE_WAITERS`` waiters, a timer
     continues."""
     for _ in range(SLICE_WAITERS):
         if not state.size or not state.waiting:
             break
-        entry = _LINE.first(ctx, U64.pack(state.served))
+        entry = _WAIT_QUEUE.first(ctx, U64.pack(state.served))
         if entry is None:
             raise InvariantViolation(f"a queue's line lacks {state.waiting} takers that it counts")
-        _LINE.remove(ctx, entry)
+        _WAIT_QUEUE.remove(ctx, entry)
         state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
         session = entry.session
-        if ctx.alive(session):
+        if ctx.is_alive(session):
             ctx.unhold(session)
-            state, answer = _shift(ctx, state)
+            state, answer = _pop_first(ctx, state)
             ctx.answer(entry.waiter, answer)
     if state.size and state.waiting:
-        ctx.arm(0, _SERVE)
+        ctx.arm(0, _SERVE_TIMER)
     _save(ctx, state)
 
 
 def _offer(ctx: Context, values: list[bytes]) -> Result:
-    state = _state(ctx)
-    capacity = settings.current(ctx, -1)
+    state = _load_state(ctx)
+    capacity = settings.current_value(ctx, -1)
     if 0 <= capacity < state.size + len(values):
         return CONDITION
     tail = state.tail
@@ -189,7 +189,7 @@ def _offer(ctx: Context, values: list[bytes]) -> Result:
         tail += 1
     state = state._replace(tail=tail, size=state.size + len(values))
     if state.waiting:
-        _serve(ctx, state)
+        _serve_waiters(ctx, state)
     else:
         _save(ctx, state)
     return OK
@@ -204,17 +204,17 @@ def _offer_one(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _offer_many(ctx: Context, args: list[Any], body: bytes) -> Result:
-    values = cut(body, args, OFFER_MANY_MAX)
+    values = split_values(body, args, OFFER_MANY_MAX)
     return _offer(ctx, values) if isinstance(values, list) else values
 
 
 def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
     if args or body:
         return BAD_ARGS
-    state = _state(ctx)
+    state = _load_state(ctx)
     if not state.size:
         return CONDITION
-    state, answer = _shift(ctx, state)
+    state, answer = _pop_first(ctx, state)
     _save(ctx, state)
     return answer
 
@@ -222,14 +222,14 @@ def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
 def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
     if args or body:
         return BAD_ARGS
-    state = _state(ctx)
+    state = _load_state(ctx)
     if state.size and not state.waiting:
-        state, answer = _shift(ctx, state)
+        state, answer = _pop_first(ctx, state)
         _save(ctx, state)
         return answer
     if state.waiting >= WAITERS_MAX:
         return _OVERLOADED
-    _LINE.join(ctx, U64.pack(ctx.revision))
+    _WAIT_QUEUE.join(ctx, U64.pack(ctx.revision))
     _save(ctx, state._replace(waiting=state.waiting + 1))
     return PENDING
 
@@ -237,10 +237,10 @@ def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     if args or body:
         return BAD_ARGS
-    state = _state(ctx)
+    state = _load_state(ctx)
     if state.tail > state.cleared:
         if state.size and not state.dropping:
-            ctx.arm(0, _DROP)
+            ctx.arm(0, _DROP_TIMER)
         if state.size:
             ctx.emit(EventKind.CLEARED, b"")
         dropping = state.dropping or state.size > 0
@@ -331,22 +331,22 @@ class QueueMachine(Machine):
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether a TAKE would have to wait, because the queue is empty or other calls are already
         waiting."""
-        state = _state(view)
+        state = _load_state(view)
         return not state.size or state.waiting > 0
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers a query; ``op`` is a :class:`QueryOp` constant."""
-        state = _state(view)
+        state = _load_state(view)
         if op == QueryOp.PAGE and not body:
-            if not asks_page(args):
+            if not is_page_request(args):
                 return BAD_ARGS
             after, rows_max, values = args
             if type(after) is not bytes or len(after) not in (0, U64.size):
                 return BAD_ARGS
             start = max(U64.pack(state.head), after + b"\x00" if after else b"")
             rows = view.view(_ELEMENTS).scan(start)
-            found = ((index, id[:8] + _value(view, id) if values else b"") for index, id in rows)
-            return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+            page_rows = ((index, id[:8] + _load_value(view, id) if values else b"") for index, id in rows)
+            return Code.OK, encode_page(page_rows, rows_max, PAGE_BYTES_MAX)
         if args or body:
             return BAD_ARGS
         if op == QueryOp.SIZE:
@@ -355,38 +355,38 @@ class QueueMachine(Machine):
             return _BAD_OP
         if not state.size:
             return CONDITION
-        index, event_id = _first(view, state)
-        return Code.OK, index + _value(view, event_id)
+        index, event_id = _find_first(view, state)
+        return Code.OK, index + _load_value(view, event_id)
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles a timer: resumes serving waiters, or removes a batch of cleared elements."""
-        state = _state(ctx)
-        if payload == _SERVE:
-            _serve(ctx, state)
+        state = _load_state(ctx)
+        if payload == _SERVE_TIMER:
+            _serve_waiters(ctx, state)
             return
         elements = ctx.table(_ELEMENTS)
-        cleared = list(islice(elements.scan(b"", U64.pack(state.cleared)), SLICE_ROWS))
-        for index, event_id in cleared:
+        cleared_rows = list(islice(elements.scan(b"", U64.pack(state.cleared)), SLICE_ROWS))
+        for index, event_id in cleared_rows:
             elements.delete(index)
             ctx.release(event_id)
-        if len(cleared) == SLICE_ROWS:
-            ctx.arm(0, _DROP)
+        if len(cleared_rows) == SLICE_ROWS:
+            ctx.arm(0, _DROP_TIMER)
         else:
             _save(ctx, state._replace(dropping=False))
 
     def session_ended(self, ctx: Context, session: int) -> bool:
         """Removes a batch of the ended session's waiters. Returns True when none is left."""
-        entries = _LINE.drop(ctx, session)
+        entries = _WAIT_QUEUE.drop_session(ctx, session)
         if entries:
-            state = _state(ctx)
+            state = _load_state(ctx)
             _save(ctx, state._replace(waiting=state.waiting - len(entries)))
         return len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
         """Cancels a call: removes its waiter, or puts the element that it was given back at its index."""
         if granted is None:
-            if _LINE.withdraw(ctx, waiter) is not None:
-                state = _state(ctx)
+            if _WAIT_QUEUE.withdraw(ctx, waiter) is not None:
+                state = _load_state(ctx)
                 _save(ctx, state._replace(waiting=state.waiting - 1))
         elif len(granted) > U64.size:
             self._put_back(ctx, granted[: U64.size], granted[U64.size :])
@@ -394,8 +394,8 @@ class QueueMachine(Machine):
 
     def _put_back(self, ctx: Context, index: bytes, value: bytes) -> None:
         """Puts an element back at its index, unless the queue was cleared meanwhile."""
-        state = _state(ctx)
+        state = _load_state(ctx)
         (number,) = U64.unpack(index)
         if state.cleared <= number < state.tail:
             _append(ctx, index, value)
-            _serve(ctx, state._replace(head=min(state.head, number), size=state.size + 1))
+            _serve_waiters(ctx, state._replace(head=min(state.head, number), size=state.size + 1))

@@ -10,11 +10,11 @@ from quorate.primitives.errors import Code
 from quorate.primitives.handles.callers import OpenBlocks
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, LeaseState, ReadLevel
 from quorate.primitives.handles.holding import Acquirer, Fence
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.permits import GRANT
-from quorate.primitives.types.read_write_lock.machine import ALL, Op, QueryOp, ReadWriteLockMachine
+from quorate.primitives.types.read_write_lock.machine import ALL_PERMITS, Op, QueryOp, ReadWriteLockMachine
 from quorate.primitives.wire.records import U64, Answer
 
 
@@ -70,12 +70,12 @@ class ReadWriteHolder:
     """Whether this holder has the lock for writing."""
 
 
-def _holder(key: bytes, row: bytes) -> ReadWriteHolder:
+def _decode_holder(key: bytes, row: bytes) -> ReadWriteHolder:
     session, token = GRANT.unpack(key)
-    return ReadWriteHolder(session, token, row == U64.pack(ALL))
+    return ReadWriteHolder(session, token, row == U64.pack(ALL_PERMITS))
 
 
-async def _ask(port: ClientPort, ref: Reference, op: int, *, wait: bool) -> tuple[int, Lease] | None:
+async def _request_lock(port: ClientPort, ref: Reference, op: int, *, wait: bool) -> tuple[int, Lease] | None:
     """Asks the cluster for the lock. Returns the fencing token and the lease that the lock depends on, or
     None if the lock was not granted."""
     answer = await port.command(ref, op, [wait], deferred=True)
@@ -92,8 +92,8 @@ class ReadLock(Acquirer[ReadGrant]):
         self._ref: Final = ref
         self._blocks = OpenBlocks()
 
-    async def _ask(self, *, wait: bool) -> ReadGrant | None:
-        granted = await _ask(self._port, self._ref, Op.READ, wait=wait)
+    async def _request_grant(self, *, wait: bool) -> ReadGrant | None:
+        granted = await _request_lock(self._port, self._ref, Op.READ, wait=wait)
         return None if granted is None else ReadGrant(self._port, self._ref, *granted)
 
 
@@ -107,8 +107,8 @@ class WriteLock(Acquirer[WriteGrant]):
         self._ref: Final = ref
         self._blocks = OpenBlocks()
 
-    async def _ask(self, *, wait: bool) -> WriteGrant | None:
-        granted = await _ask(self._port, self._ref, Op.WRITE, wait=wait)
+    async def _request_grant(self, *, wait: bool) -> WriteGrant | None:
+        granted = await _request_lock(self._port, self._ref, Op.WRITE, wait=wait)
         return None if granted is None else WriteGrant(self._port, self._ref, *granted)
 
 
@@ -168,7 +168,9 @@ class ReadWriteLock(Handle):
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[ReadWriteHolder]:
         """Iterates over the holders, with ``async for``. Each page of up to 1,000 is read atomically."""
-        return Walk(self._port, self._ref, QueryOp.PAGE, _holder, values=True, read=read or self._read)
+        return PartitionScan(
+            self._port, self._ref, QueryOp.PAGE, _decode_holder, values=True, read=read or self._read
+        )
 
 
 publish(ReadGrant, ReadLock, ReadWriteHolder, ReadWriteLock, WriteGrant, WriteLock)

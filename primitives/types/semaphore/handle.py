@@ -10,7 +10,7 @@ from quorate.primitives.errors import Code, ConfigMismatch, QuorateError
 from quorate.primitives.handles.callers import OpenBlocks
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
 from quorate.primitives.handles.holding import Acquirer, Fence
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
@@ -72,17 +72,17 @@ class PermitCounts:
     """The number of calls that wait."""
 
 
-def _count(permits: int) -> int:
+def _check_permits(permits: int) -> int:
     if not 1 <= check_int64(permits, "the number of permits") <= PERMITS_MAX:
         raise ValueError(f"the number of permits is 1 to {PERMITS_MAX}, not {permits}")
     return permits
 
 
-def _counts(answer: Answer) -> PermitCounts:
+def _decode_counts(answer: Answer) -> PermitCounts:
     return PermitCounts(*(int(U64.unpack_from(answer.result, at)[0]) for at in (0, 8, 16)))
 
 
-def _holder(key: bytes, row: bytes) -> PermitHolder:
+def _decode_holder(key: bytes, row: bytes) -> PermitHolder:
     session, token = GRANT.unpack(key)
     return PermitHolder(session, token, U64.unpack(row)[0])
 
@@ -125,7 +125,7 @@ class Semaphore(Handle, Acquirer[Permit]):
     NAME = SemaphoreMachine.NAME
     SETTING = "permits"
 
-    __slots__ = ("_blocks", "_first")
+    __slots__ = ("_blocks", "_initial_permits")
 
     def __init__(
         self,
@@ -136,9 +136,9 @@ class Semaphore(Handle, Acquirer[Permit]):
         permits: int | None = None,
         read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        config = None if permits is None else U64.pack(_count(permits))
+        config = None if permits is None else U64.pack(_check_permits(permits))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
-        self._first: Final = permits or 1
+        self._initial_permits: Final = permits or 1
         self._blocks = OpenBlocks()
 
     @single_request(WAIT)
@@ -149,7 +149,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
         behind; that cleanup may take up to a second.
         """
-        permit = await self._take(Op.ACQUIRE, _count(permits))
+        permit = await self._take(Op.ACQUIRE, _check_permits(permits))
         if permit is None:
             raise TooFewPermits(f"the semaphore {self.name!r} has fewer than {permits} permits in all")
         return permit
@@ -158,35 +158,37 @@ class Semaphore(Handle, Acquirer[Permit]):
     async def try_acquire(self, permits: int = 1) -> Permit | None:
         """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
         leaves no grant behind."""
-        return await self._take(Op.TRY_ACQUIRE, _count(permits))
+        return await self._take(Op.TRY_ACQUIRE, _check_permits(permits))
 
-    async def _call(self, make: Callable[[], Awaitable[T]]) -> T:
-        """Runs ``make`` and returns its result. If the semaphore was created with another number of permits
-        than this handle asks for, but has since been resized to that number, retries without the
+    async def _call_allowing_resize(self, send_request: Callable[[], Awaitable[T]]) -> T:
+        """Runs ``send_request`` and returns its result. If the semaphore was created with another number of
+        permits than this handle asks for, but has since been resized to that number, retries without the
         configuration check."""
         try:
-            return await make()
+            return await send_request()
         except ConfigMismatch:
-            free = self._as_it_is()
-            answer = await self._port.query(free, QueryOp.STATE, [], read=LINEARIZABLE)
+            unchecked_ref = self._ref_without_config()
+            answer = await self._port.query(unchecked_ref, QueryOp.STATE, [], read=LINEARIZABLE)
             if answer is None:
                 raise
-            present = _counts(answer).limit
-            if present != self._first:
+            current_permits = _decode_counts(answer).limit
+            if current_permits != self._initial_permits:
                 raise ConfigMismatch(
-                    f"{self.name!r} exists with permits={present}, not permits={self._first}; "
+                    f"{self.name!r} exists with permits={current_permits}, not permits={self._initial_permits}; "
                     "leave permits out to use it as it is, "
-                    f"or change it with configure(permits={self._first})"
+                    f"or change it with configure(permits={self._initial_permits})"
                 ) from None
-            self._ref = free
-        return await make()
+            self._ref = unchecked_ref
+        return await send_request()
 
-    def _as_it_is(self) -> Reference:
+    def _ref_without_config(self) -> Reference:
         """Returns a reference to the semaphore that accepts any number of permits."""
         return Reference(self.namespace, self._ref.name, self.TYPE, None, None)
 
     async def _take(self, op: int, permits: int) -> Permit | None:
-        answer = await self._call(lambda: self._port.command(self._ref, op, [permits], deferred=True))
+        answer = await self._call_allowing_resize(
+            lambda: self._port.command(self._ref, op, [permits], deferred=True)
+        )
         if answer.code != Code.OK:
             return None
         lease = self._port.lease(self._ref)
@@ -197,13 +199,13 @@ class Semaphore(Handle, Acquirer[Permit]):
         with.
 
         Handles that were opened with this number or an earlier one keep working. Needs feature level 13."""
-        await self._configure(Op.CONFIGURE, _count(permits))
+        await self._configure(Op.CONFIGURE, _check_permits(permits))
 
     async def resize(self, permits: int) -> None:
         """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
         waiting call that asks for more than the new total raises TooFewPermits when its turn comes."""
-        number = _count(permits)
-        await self._call(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
+        number = _check_permits(permits)
+        await self._call_allowing_resize(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
 
     @single_request(READ)
     async def available(self, *, read: ReadLevel | None = None) -> int:
@@ -214,14 +216,25 @@ class Semaphore(Handle, Acquirer[Permit]):
     async def counts(self, *, read: ReadLevel | None = None) -> PermitCounts:
         """Returns the total number of permits, the number of free permits, and the number of waiting
         calls."""
-        answer = await self._call(
+        answer = await self._call_allowing_resize(
             lambda: self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
         )
-        return PermitCounts(self._first, self._first, 0) if answer is None else _counts(answer)
+        return (
+            PermitCounts(self._initial_permits, self._initial_permits, 0)
+            if answer is None
+            else _decode_counts(answer)
+        )
 
     def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[PermitHolder]:
         """Iterates over the grants, with ``async for``. Each page of up to 1,000 is read atomically."""
-        return Walk(self._port, self._as_it_is(), QueryOp.PAGE, _holder, values=True, read=read or self._read)
+        return PartitionScan(
+            self._port,
+            self._ref_without_config(),
+            QueryOp.PAGE,
+            _decode_holder,
+            values=True,
+            read=read or self._read,
+        )
 
 
 publish(Permit, PermitCounts, PermitHolder, Semaphore, TooFewPermits)

@@ -14,10 +14,10 @@ from quorate.primitives.replicated.arguments import (
     BAD_KEY,
     CONDITION,
     TOO_LARGE,
-    asks_page,
     bad_op,
+    is_int_within,
     is_key,
-    within,
+    is_page_request,
 )
 from quorate.primitives.replicated.entries import ENTRIES, meta_of, write
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
@@ -25,10 +25,10 @@ from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, PAGE_BYTES_MAX
 from quorate.primitives.wire.operations import (
     AFTER_KEY,
     CLEAR,
+    LOOKUP_KEY,
     PAGE_BY_KEY,
     SIZE,
     TTL,
-    WANTED_KEY,
     Bytes,
     Key,
     Operation,
@@ -67,7 +67,7 @@ _ELEMENT: Final = Key("element")
 
 def _add(ctx: Context, args: list[Any]) -> Result:
     element, ttl_ms = args if len(args) == 2 else (*args, 0) if len(args) == 1 else (None, None)
-    if not within(ttl_ms, 0, TTL_MS_MAX):
+    if not is_int_within(ttl_ms, 0, TTL_MS_MAX):
         return BAD_ARGS
     if not is_key(element):
         return BAD_KEY
@@ -76,19 +76,19 @@ def _add(ctx: Context, args: list[Any]) -> Result:
 
 def _put(ctx: Context, element: bytes, ttl_ms: int) -> bool:
     meta = meta_of(ctx)
-    at = meta[:8] + element
-    row = ctx.table(ENTRIES).get(at)
-    write(ctx, at, meta, row, b"", ttl_ms)
+    row_key = meta[:8] + element
+    row = ctx.table(ENTRIES).get(row_key)
+    write(ctx, row_key, meta, row, b"", ttl_ms)
     return row is None
 
 
 def _discard(ctx: Context, element: bytes) -> bool:
     meta = meta_of(ctx)
-    at = meta[:8] + element
-    row = ctx.table(ENTRIES).get(at)
+    row_key = meta[:8] + element
+    row = ctx.table(ENTRIES).get(row_key)
     if row is None:
         return False
-    entries.delete(ctx, at, meta, row)
+    entries.delete(ctx, row_key, meta, row)
     return True
 
 
@@ -99,7 +99,7 @@ def _remove(ctx: Context, args: list[Any]) -> Result:
 
 
 def _add_all(ctx: Context, args: list[Any]) -> Result:
-    if not args or not within(args[0], 0, TTL_MS_MAX):
+    if not args or not is_int_within(args[0], 0, TTL_MS_MAX):
         return BAD_ARGS
     ttl_ms, *elements = args
     if len(elements) > MANY_MAX:
@@ -127,18 +127,18 @@ def _retain(ctx: Context, args: list[Any]) -> Result:
         return BAD_KEY
     kept = set(elements)
     incarnation = meta_of(ctx)[:8]
-    looked = after
+    last_examined = after
     removed = 0
-    rows = entries.behind(ctx, incarnation, after, values=False)
-    found = [element for element, _ in islice(rows, MANY_MAX)]
-    for element in found:
+    rows = entries.scan_after(ctx, incarnation, after, values=False)
+    batch = [element for element, _ in islice(rows, MANY_MAX)]
+    for element in batch:
         if upto and element > upto:
             return Code.OK, U32.pack(removed)
-        looked = element
+        last_examined = element
         if element not in kept:
             removed += _discard(ctx, element)
-    rest = looked if len(found) == MANY_MAX and looked != upto else b""
-    return Code.OK, U32.pack(removed) + rest
+    resume_after = last_examined if len(batch) == MANY_MAX and last_examined != upto else b""
+    return Code.OK, U32.pack(removed) + resume_after
 
 
 def _clear(ctx: Context, args: list[Any]) -> Result:
@@ -175,7 +175,7 @@ class SetMachine(Machine):
                 answer="CONDITION: it was there; it has the new time to live",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", WANTED_KEY, space=Space.FREES, answer="CONDITION: it was not there"
+                "REMOVE", LOOKUP_KEY, space=Space.FREES, answer="CONDITION: it was not there"
             ),
             Op.ADD_ALL: Operation(
                 "ADD_ALL",
@@ -187,7 +187,7 @@ class SetMachine(Machine):
             ),
             Op.DISCARD_ALL: Operation(
                 "DISCARD_ALL",
-                each=(WANTED_KEY,),
+                each=(LOOKUP_KEY,),
                 most=MANY_MAX,
                 space=Space.FREES,
                 answer="u32: how many were there",
@@ -196,7 +196,7 @@ class SetMachine(Machine):
                 "RETAIN",
                 AFTER_KEY,
                 Bytes("up to", 0, ENCODED_KEY_BYTES_MAX),
-                each=(WANTED_KEY,),
+                each=(LOOKUP_KEY,),
                 most=MANY_MAX,
                 space=Space.FREES,
                 doc="The elements are in order",
@@ -205,7 +205,7 @@ class SetMachine(Machine):
             Op.CLEAR: CLEAR,
         },
         {
-            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY, answer="CONDITION: it is not there"),
+            QueryOp.CONTAINS: Operation("CONTAINS", LOOKUP_KEY, answer="CONDITION: it is not there"),
             QueryOp.SIZE: SIZE,
             QueryOp.PAGE: Operation(
                 "PAGE",
@@ -250,18 +250,14 @@ class SetMachine(Machine):
             return BAD_ARGS if args else (Code.OK, meta[8:16])
         if op != QueryOp.PAGE:
             return _BAD_OP
-        if not asks_page(args):
+        if not is_page_request(args):
             return BAD_ARGS
         after, rows_max, values = args
         if after != b"" and not is_key(after):
             return BAD_KEY
-        found = entries.behind(view, meta[:8], after, values=values)
-        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+        rows = entries.scan_after(view, meta[:8], after, values=values)
+        return Code.OK, encode_page(rows, rows_max, PAGE_BYTES_MAX)
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles a timer: expires an element, or removes a batch of cleared elements."""
-        entries.timer(ctx, payload)
-
-
-def _listed(element: bytes, row: bytes) -> tuple[None, int]:
-    return None, int(entries.HEADER.unpack_from(row)[0])
+        entries.on_timer(ctx, payload)

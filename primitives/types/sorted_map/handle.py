@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import TypeVar
 
-from quorate.primitives.handles.gathering import not_in_transactions
-from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, together
+from quorate.primitives.handles.gathering import refuse_in_transaction
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, run_concurrently
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, count_as_step, find_end, pop_end
 from quorate.primitives.handles.ranges import Page as Page
 from quorate.primitives.handles.values import V
 from quorate.primitives.public import publish
-from quorate.primitives.types.map.handle import Map, lifetime, value_of_row
+from quorate.primitives.types.map.handle import Map, encode_lifetime, value_of_row
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.codec import Key, decode_key, read_key
 from quorate.primitives.wire.durations import Duration
@@ -21,9 +21,9 @@ from quorate.primitives.wire.operations import ENTRY_HEADER
 T = TypeVar("T")
 
 
-def _key(key: bytes, row: bytes) -> Key:
-    found: Key = read_key(key)
-    return found
+def _decode_row_key(key: bytes, row: bytes) -> Key:
+    decoded_key: Key = read_key(key)
+    return decoded_key
 
 
 class SortedMap(Map[V]):
@@ -65,34 +65,36 @@ class SortedMap(Map[V]):
 
     async def first(self, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the first key and its value, or None if the map is empty."""
-        return await self._end(Bounds(), False, read)
+        return await self._find_end_entry(Bounds(), False, read)
 
     async def last(self, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the last key and its value, or None if the map is empty."""
-        return await self._end(Bounds(), True, read)
+        return await self._find_end_entry(Bounds(), True, read)
 
     async def floor(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
-        return await self._end(Bounds.beside(key, below=True, inclusive=True), True, read)
+        return await self._find_end_entry(Bounds.beside(key, below=True, inclusive=True), True, read)
 
     async def ceiling(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
-        return await self._end(Bounds.beside(key, below=False, inclusive=True), False, read)
+        return await self._find_end_entry(Bounds.beside(key, below=False, inclusive=True), False, read)
 
     async def lower(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the last entry before ``key``, or None."""
-        return await self._end(Bounds.beside(key, below=True, inclusive=False), True, read)
+        return await self._find_end_entry(Bounds.beside(key, below=True, inclusive=False), True, read)
 
     async def higher(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the first entry after ``key``, or None."""
-        return await self._end(Bounds.beside(key, below=False, inclusive=False), False, read)
+        return await self._find_end_entry(Bounds.beside(key, below=False, inclusive=False), False, read)
 
-    async def _end(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> tuple[Key, V] | None:
+    async def _find_end_entry(
+        self, bounds: Bounds, last: bool, read: ReadLevel | None
+    ) -> tuple[Key, V] | None:
         level = read or self._read
         row = await find_end(self._port, self._ref, bounds, last=last, values=True, read=level)
-        return None if row is None else self._item(*row)
+        return None if row is None else self._decode_item(*row)
 
-    def _item(self, key: bytes, row: bytes) -> tuple[Key, V]:
+    def _decode_item(self, key: bytes, row: bytes) -> tuple[Key, V]:
         return read_key(key), value_of_row(self._codec, row)
 
     async def pop_first(self) -> tuple[Key, V] | None:
@@ -100,16 +102,16 @@ class SortedMap(Map[V]):
         cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
         earlier entry may be added meanwhile."""
         row = await pop_end(self._port, self._ref, last=False)
-        return None if row is None else self._popped(row)
+        return None if row is None else self._on_popped(row)
 
     async def pop_last(self) -> tuple[Key, V] | None:
         """Removes the last entry and returns it; see :meth:`pop_first`."""
         row = await pop_end(self._port, self._ref, last=True)
-        return None if row is None else self._popped(row)
+        return None if row is None else self._on_popped(row)
 
-    def _popped(self, row: tuple[bytes, bytes]) -> tuple[Key, V]:
-        self._bound.drop(row[0], ENTRY_HEADER.unpack_from(row[1])[0])
-        return self._item(*row)
+    def _on_popped(self, row: tuple[bytes, bytes]) -> tuple[Key, V]:
+        self._session_entries.drop(row[0], ENTRY_HEADER.unpack_from(row[1])[0])
+        return self._decode_item(*row)
 
     async def append(
         self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False
@@ -121,11 +123,13 @@ class SortedMap(Map[V]):
         ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
         removed again. With several partitions, calls that overlap may become
         visible in another order."""
-        more = [*lifetime(ttl, session)]
-        key = await append(self._port, self._ref, prefix, more, self._codec.encode(value), deferred=session)
+        lifetime_args = [*encode_lifetime(ttl, session)]
+        key = await append(
+            self._port, self._ref, prefix, lifetime_args, self._codec.encode(value), deferred=session
+        )
         if session:
             # Revision 0 is enough: the key is new, so every other write to it comes later.
-            self._keep(key, 0)
+            self._keep_lease(key, 0)
         return decode_key(key)
 
     def range(
@@ -144,7 +148,7 @@ class SortedMap(Map[V]):
         Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
         map is deleted meanwhile."""
-        return Items(self._range(self._item, Bounds.between(start, end), limit, reverse, read))
+        return Items(self._iter_pages(self._decode_item, Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
         self,
@@ -156,7 +160,7 @@ class SortedMap(Map[V]):
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
-        return Items(self._range(self._item, Bounds.with_prefix(prefix), limit, reverse, read))
+        return Items(self._iter_pages(self._decode_item, Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
         self,
@@ -171,8 +175,8 @@ class SortedMap(Map[V]):
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later one.
         An empty range has one page."""
-        bounds = Bounds.chosen(start, end, prefix)
-        return self._range(self._item, bounds, limit, reverse, read)
+        bounds = Bounds.from_options(start, end, prefix)
+        return self._iter_pages(self._decode_item, bounds, limit, reverse, read)
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
@@ -180,11 +184,13 @@ class SortedMap(Map[V]):
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the keys in order; see :meth:`range`."""
-        return Items(self._range(_key, Bounds(), None, False, read, values=False))
+        return Items(self._iter_pages(_decode_row_key, Bounds(), None, False, read, values=False))
 
     def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates over the values in the order of their keys; see :meth:`range`."""
-        return Items(self._range(lambda _, row: value_of_row(self._codec, row), Bounds(), None, False, read))
+        return Items(
+            self._iter_pages(lambda _, row: value_of_row(self._codec, row), Bounds(), None, False, read)
+        )
 
     async def count(
         self,
@@ -196,10 +202,10 @@ class SortedMap(Map[V]):
     ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without reading any."""
-        bounds = Bounds.chosen(start, end, prefix)
+        bounds = Bounds.from_options(start, end, prefix)
         if (step := self._port.gathering.step) is not None:
             return await count_as_step(self._port, self._ref, bounds, step)
-        pages = self._range(_key, bounds, None, False, read, values=False)
+        pages = self._iter_pages(_decode_row_key, bounds, None, False, read, values=False)
         return sum([len(page.items) async for page in pages])
 
     async def remove_range(
@@ -211,16 +217,16 @@ class SortedMap(Map[V]):
         The entries are removed one by one, so other clients may see the range partly removed. An entry that
         is added meanwhile may stay. If the call fails or is cancelled, some entries may have been removed.
         The key space, ``client.kv``, removes a range atomically."""
-        not_in_transactions(self._port, "it lists and then removes: give a step for each key")
-        bounds = Bounds.to_remove(start, end, prefix)
+        refuse_in_transaction(self._port, "it lists and then removes: give a step for each key")
+        bounds = Bounds.for_removal(start, end, prefix)
         removed = 0
-        async for page in self._range(_key, bounds, None, False, LINEARIZABLE, values=False):
-            removed += sum(await together([partial(self.remove, key) for key in page.items]))
+        async for page in self._iter_pages(_decode_row_key, bounds, None, False, LINEARIZABLE, values=False):
+            removed += sum(await run_concurrently([partial(self.remove, key) for key in page.items]))
         return removed
 
-    def _range(
+    def _iter_pages(
         self,
-        made: Callable[[bytes, bytes], T],
+        decode_row: Callable[[bytes, bytes], T],
         bounds: Bounds,
         limit: int | None,
         reverse: bool,
@@ -231,7 +237,7 @@ class SortedMap(Map[V]):
         return Ranges(
             self._port,
             self._ref,
-            made,
+            decode_row,
             bounds,
             values=values,
             limit=limit,

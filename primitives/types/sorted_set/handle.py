@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
 from quorate.primitives.handles.ranges import (
     Bounds,
@@ -23,7 +23,7 @@ from quorate.primitives.wire.codec import Key, decode_key, read_key
 from quorate.primitives.wire.durations import Duration, to_ttl_ms
 
 
-def _element(key: bytes, row: bytes) -> Key:
+def _decode_element(key: bytes, row: bytes) -> Key:
     element: Key = read_key(key)
     return element
 
@@ -62,44 +62,44 @@ class SortedSet(Set):
 
     async def first(self, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the first element, or None if the set is empty."""
-        return await self._end(Bounds(), False, read)
+        return await self._find_end_element(Bounds(), False, read)
 
     async def last(self, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the last element, or None if the set is empty."""
-        return await self._end(Bounds(), True, read)
+        return await self._find_end_element(Bounds(), True, read)
 
     async def floor(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
-        return await self._end(Bounds.beside(element, below=True, inclusive=True), True, read)
+        return await self._find_end_element(Bounds.beside(element, below=True, inclusive=True), True, read)
 
     async def ceiling(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
-        return await self._end(Bounds.beside(element, below=False, inclusive=True), False, read)
+        return await self._find_end_element(Bounds.beside(element, below=False, inclusive=True), False, read)
 
     async def lower(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the last element before ``element``, or None."""
-        return await self._end(Bounds.beside(element, below=True, inclusive=False), True, read)
+        return await self._find_end_element(Bounds.beside(element, below=True, inclusive=False), True, read)
 
     async def higher(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
         """Returns the first element after ``element``, or None."""
-        return await self._end(Bounds.beside(element, below=False, inclusive=False), False, read)
+        return await self._find_end_element(Bounds.beside(element, below=False, inclusive=False), False, read)
 
-    async def _end(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> Key | None:
+    async def _find_end_element(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> Key | None:
         level = read or self._read
         row = await find_end(self._port, self._ref, bounds, last=last, values=False, read=level)
-        return None if row is None else _element(*row)
+        return None if row is None else _decode_element(*row)
 
     async def pop_first(self) -> Key | None:
         """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
         fails without an outcome, may have removed the element. With several partitions, an earlier element
         may be added meanwhile."""
         row = await pop_end(self._port, self._ref, last=False)
-        return None if row is None else _element(*row)
+        return None if row is None else _decode_element(*row)
 
     async def pop_last(self) -> Key | None:
         """Removes the last element and returns it; see :meth:`pop_first`."""
         row = await pop_end(self._port, self._ref, last=True)
-        return None if row is None else _element(*row)
+        return None if row is None else _decode_element(*row)
 
     async def append(self, prefix: str | bytes, *, ttl: Duration | None = None) -> Key:
         """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
@@ -123,7 +123,7 @@ class SortedSet(Set):
         Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
         positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
         meanwhile."""
-        return Items(self._range(Bounds.between(start, end), limit, reverse, read))
+        return Items(self._iter_pages(Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
         self,
@@ -134,7 +134,7 @@ class SortedSet(Set):
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
-        return Items(self._range(Bounds.with_prefix(prefix), limit, reverse, read))
+        return Items(self._iter_pages(Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
         self,
@@ -149,7 +149,7 @@ class SortedSet(Set):
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later one.
         An empty range has one page."""
-        return self._range(Bounds.chosen(start, end, prefix), limit, reverse, read)
+        return self._iter_pages(Bounds.from_options(start, end, prefix), limit, reverse, read)
 
     def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over all elements in order; see :meth:`range`."""
@@ -166,7 +166,7 @@ class SortedSet(Set):
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without reading any."""
         if (step := self._port.gathering.step) is not None:
-            return await count_as_step(self._port, self._ref, Bounds.chosen(start, end, prefix), step)
+            return await count_as_step(self._port, self._ref, Bounds.from_options(start, end, prefix), step)
         pages = self.pages(start, end, prefix=prefix, read=read)
         return sum([len(page.items) async for page in pages])
 
@@ -179,18 +179,20 @@ class SortedSet(Set):
         Up to 200 elements of a partition disappear atomically, and a larger range is removed in batches. An
         element that is added meanwhile may stay. If the call fails or is cancelled, some elements may have
         been removed."""
-        not_in_transactions(self._port, "it lists and then removes: use discard_all()")
-        bounds = Bounds.to_remove(start, end, prefix)
+        refuse_in_transaction(self._port, "it lists and then removes: use discard_all()")
+        bounds = Bounds.for_removal(start, end, prefix)
         removed = 0
-        async for page in self._range(bounds, None, False, LINEARIZABLE):
+        async for page in self._iter_pages(bounds, None, False, LINEARIZABLE):
             removed += await self.discard_all(page.items)
         return removed
 
-    def _range(self, bounds: Bounds, limit: int | None, reverse: bool, read: ReadLevel | None) -> Ranges[Key]:
+    def _iter_pages(
+        self, bounds: Bounds, limit: int | None, reverse: bool, read: ReadLevel | None
+    ) -> Ranges[Key]:
         return Ranges(
             self._port,
             self._ref,
-            _element,
+            _decode_element,
             bounds,
             values=False,
             limit=limit,

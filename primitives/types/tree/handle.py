@@ -8,10 +8,10 @@ from typing import Any, Final, Generic, Never, overload
 from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, QuorateError, Retry
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.handles.holding import BoundEntries
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
@@ -29,7 +29,7 @@ from quorate.primitives.types.tree.machine import (
     Op,
     QueryOp,
     TreeMachine,
-    behind,
+    subtree_end,
 )
 from quorate.primitives.wire.codec import encode_key, read_key
 from quorate.primitives.wire.position import Position
@@ -49,7 +49,7 @@ class HasChildren(QuorateError):
     retry = Retry.SAFE
 
 
-def _encoded(path: str) -> bytes:
+def _encode_path(path: str) -> bytes:
     """Validates a path and encodes it as a key. ``/`` is the root of the tree."""
     if not isinstance(path, str):
         raise TypeError(f"a path is a str, not {type(path).__name__}")
@@ -61,22 +61,22 @@ def _encoded(path: str) -> bytes:
     return encode_key("".join([f"{name}\0" for name in names]))
 
 
-def _node(path: str) -> bytes:
-    data = _encoded(path)
-    if data == TOP:
+def _encode_node_path(path: str) -> bytes:
+    encoded_path = _encode_path(path)
+    if encoded_path == TOP:
         raise ValueError("the top of a tree has no value and always exists: name a node, as in '/config'")
-    return data
+    return encoded_path
 
 
-def _decoded(key: bytes) -> Any:
+def _decode_path(key: bytes) -> Any:
     names = read_key(key)
     return names if isinstance(names, Unreadable) else "/" + names[:-1].replace("\0", "/")
 
 
-def _events(codec: Codec) -> EventShape:
+def _make_event_shape(codec: Codec) -> EventShape:
     return EventShape(
         value=codec.read,
-        key=_decoded,
+        key=_decode_path,
         page=QueryOp.PAGE,
         row=lambda key, row: (value_of_row(codec, row), HEADER.unpack_from(row)[0]),
     )
@@ -121,10 +121,10 @@ class Tree(WatchedHandle, Generic[V]):
 
     TYPE = TreeMachine.TYPE
     NAME = TreeMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _make_event_shape(PLAIN)
+    _shape = staticmethod(_make_event_shape)
 
-    __slots__ = ("_bound",)
+    __slots__ = ("_session_nodes",)
 
     def __init__(
         self,
@@ -137,7 +137,7 @@ class Tree(WatchedHandle, Generic[V]):
     ) -> None:
         codec = codec_of(type, or_none=True)  # The cluster creates missing parents with None.
         super().__init__(port, namespace, name, partitions=0, read=read, codec=codec)
-        self._bound: Final = BoundEntries()
+        self._session_nodes: Final = BoundEntries()
 
     @single_request(WRITE)
     async def create(
@@ -162,9 +162,9 @@ class Tree(WatchedHandle, Generic[V]):
         if answer is None:
             return None
         if session:
-            self._bound.keep(answer.result, self._port.lease(self._ref), answer.revision)
-        made: str = _decoded(answer.result)
-        return made
+            self._session_nodes.keep(answer.result, self._port.lease(self._ref), answer.revision)
+        created_path: str = _decode_path(answer.result)
+        return created_path
 
     async def _create(self, path: str, value: V | None, flags: int) -> Answer | None:
         """Sends a CREATE command and returns its answer, or None if the node already exists. Raises
@@ -172,17 +172,17 @@ class Tree(WatchedHandle, Generic[V]):
         answer = await self._port.command(
             self._ref,
             Op.CREATE,
-            [_node(path), flags],
+            [_encode_node_path(path), flags],
             self._codec.encode(value),
             deferred=flags & Flag.SESSION != 0,
         )
         if answer.code == Code.OK:
             return answer
         if answer.result:
-            above = path.rpartition("/")[0]
+            parent_path = path.rpartition("/")[0]
             if answer.result == PARENT_ENDS:
                 raise NoParent(f"a node above {path!r} ends with a session, and has no children")
-            raise NoParent(f"{above!r} does not exist: create it first, or use recursive=True")
+            raise NoParent(f"{parent_path!r} does not exist: create it first, or use recursive=True")
         return None
 
     async def put(self, path: str, value: V, *, recursive: bool = False) -> int:
@@ -191,7 +191,7 @@ class Tree(WatchedHandle, Generic[V]):
 
         The change is atomic. A new node takes a second request: the first one finds that there is
         nothing to set. If other clients remove and create the node in between, the call starts over."""
-        not_in_transactions(self._port, "it tries two commands: use create() or set()")
+        refuse_in_transaction(self._port, "it tries two commands: use create() or set()")
         while True:
             revision = await self.set(path, value)
             if revision is not None:
@@ -223,7 +223,9 @@ class Tree(WatchedHandle, Generic[V]):
     @single_request(READ)
     async def entry(self, path: str, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
-        answer = await self._port.query(self._ref, QueryOp.GET, [_node(path)], read=read or self._read)
+        answer = await self._port.query(
+            self._ref, QueryOp.GET, [_encode_node_path(path)], read=read or self._read
+        )
         return None if answer is None or answer.code != Code.OK else entry_of_row(self._codec, answer.result)
 
     @single_request(READ)
@@ -236,7 +238,7 @@ class Tree(WatchedHandle, Generic[V]):
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays."""
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
-        args = [_node(path), flags, expected]
+        args = [_encode_node_path(path), flags, expected]
         answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         return answer.revision if answer.code == Code.OK else None
 
@@ -247,9 +249,9 @@ class Tree(WatchedHandle, Generic[V]):
         150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no
         node is ever without its parent. If the call fails or is cancelled then, some may have been
         removed."""
-        data = _node(path)
+        encoded_path = _encode_node_path(path)
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
-        args = [data, flags | Flag.RECURSIVE * recursive, expected]
+        args = [encoded_path, flags | Flag.RECURSIVE * recursive, expected]
         answer = await self._port.command(self._ref, Op.REMOVE, args)
         if answer.code != Code.OK:
             if answer.result == HAS_CHILDREN:
@@ -259,33 +261,33 @@ class Tree(WatchedHandle, Generic[V]):
             answer = await self._port.command(self._ref, Op.REMOVE, args)
         if answer.code != Code.OK:  # Another client removed the rest, or set the node's value.
             return False
-        for key in [key for key in self._bound if key.startswith(data)]:
-            self._bound.drop(key, answer.revision)
+        for key in [key for key in self._session_nodes if key.startswith(encoded_path)]:
+            self._session_nodes.drop(key, answer.revision)
         return True
 
     def children(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[str]:
         """Iterates over the names of the nodes right below ``path``, in order, with ``async for``. Each page
         of up to 1,000 is read atomically. There are none if the node does not exist."""
-        return Walk(
+        return PartitionScan(
             self._port,
             self._ref,
             QueryOp.CHILDREN,
-            lambda key, _: _decoded(key).rpartition("/")[2],
+            lambda key, _: _decode_path(key).rpartition("/")[2],
             values=False,
             read=read or self._read,
-            given=(_encoded(path),),
+            given=(_encode_path(path),),
         )
 
     def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read atomically."""
-        data = _encoded(path)
-        bounds = Bounds(data, behind(data)) if data != TOP else Bounds()
+        encoded_path = _encode_path(path)
+        bounds = Bounds(encoded_path, subtree_end(encoded_path)) if encoded_path != TOP else Bounds()
         return Items(
             Ranges(
                 self._port,
                 self._ref,
-                lambda key, row: (_decoded(key), value_of_row(self._codec, row)),
+                lambda key, row: (_decode_path(key), value_of_row(self._codec, row)),
                 bounds,
                 values=True,
                 limit=None,
@@ -319,7 +321,7 @@ class Tree(WatchedHandle, Generic[V]):
         ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`."""
         return self._watch(
-            prefix=_encoded(path),
+            prefix=_encode_path(path),
             position=position,
             initial=initial,
             previous=previous,

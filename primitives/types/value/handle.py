@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any, Never, overload
 
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.handles.forms import Sought
-from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.forms import SoughtValue
+from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_revision
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, D, V
@@ -25,18 +25,18 @@ from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.unreadable import Unreadable
 
 
-def _entry(codec: Codec, shown_row: bytes) -> Entry:
-    revision, created, expires = entries.HEADER.unpack_from(shown_row)
-    return Entry(codec.read(shown_row[entries.HEADER.size :]), revision, created, expires or None)
+def _decode_entry(codec: Codec, row: bytes) -> Entry:
+    revision, created, expires = entries.HEADER.unpack_from(row)
+    return Entry(codec.read(row[entries.HEADER.size :]), revision, created, expires or None)
 
 
-def _listed(codec: Codec, key: bytes, row: bytes) -> tuple[Any, int]:
-    entry = _entry(codec, row)
+def _decode_row(codec: Codec, key: bytes, row: bytes) -> tuple[Any, int]:
+    entry = _decode_entry(codec, row)
     return entry.value, entry.revision
 
 
-def _events(codec: Codec) -> EventShape:
-    return EventShape(value=codec.read, page=QueryOp.PAGE, row=partial(_listed, codec))
+def _make_event_shape(codec: Codec) -> EventShape:
+    return EventShape(value=codec.read, page=QueryOp.PAGE, row=partial(_decode_row, codec))
 
 
 class Value(PinnedHandle[V]):
@@ -80,8 +80,8 @@ class Value(PinnedHandle[V]):
 
     TYPE = ValueMachine.TYPE
     NAME = ValueMachine.NAME
-    EVENTS = _events(PLAIN)
-    _shape = staticmethod(_events)
+    EVENTS = _make_event_shape(PLAIN)
+    _shape = staticmethod(_make_event_shape)
 
     __slots__ = ()
 
@@ -96,9 +96,9 @@ class Value(PinnedHandle[V]):
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are not a
         valid value."""
         entry = await self.entry(read=read)
-        return default if entry is None else self._readable(entry.value)
+        return default if entry is None else self._check_readable(entry.value)
 
-    def _readable(self, value: V) -> V:
+    def _check_readable(self, value: V) -> V:
         if isinstance(value, Unreadable):
             raise value.named(f"the content of the value {self.name!r}", "set it anew, or unset it")
         return value
@@ -107,7 +107,7 @@ class Value(PinnedHandle[V]):
     async def entry(self, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         answer = await self._port.query(self._ref, QueryOp.GET, [], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _entry(self._codec, answer.result)
+        return None if answer is None or answer.code != Code.OK else _decode_entry(self._codec, answer.result)
 
     async def check(self, *, revision: int) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
@@ -141,7 +141,7 @@ class Value(PinnedHandle[V]):
         answer = await self._set(value, ttl, Flag.PREVIOUS)
         if not answer.result:
             return default
-        replaced = _entry(self._codec, answer.result).value
+        replaced = _decode_entry(self._codec, answer.result).value
         if isinstance(replaced, Unreadable):
             raise replaced.named(f"the previous content of the value {self.name!r}", "the new one is set")
         return replaced
@@ -163,7 +163,7 @@ class Value(PinnedHandle[V]):
 
         It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
         differ from the encoding of ``old``, the call can take two more round trips."""
-        sought, body = Sought(PLAIN if old is None else self._codec, old), self._codec.encode(new)
+        sought, body = SoughtValue(PLAIN if old is None else self._codec, old), self._codec.encode(new)
         size = len(sought.encoded) + len(body)
         if size > VALUE_BYTES_MAX:
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
@@ -175,7 +175,7 @@ class Value(PinnedHandle[V]):
             partial(self._find_form, sought),
         )
 
-    async def _find_form(self, sought: Sought) -> bytes | None:
+    async def _find_form(self, sought: SoughtValue) -> bytes | None:
         return find_form(sought, await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE))
 
     @overload
@@ -201,18 +201,18 @@ class Value(PinnedHandle[V]):
         returns the result. If another client changes the value meanwhile, the function is called again; the
         value is set once. An error that the function raises is raised here, and nothing changes. Raises
         Unreadable as :meth:`get` does."""
-        not_in_transactions(self._port, "it reads and then writes: read first, and use replace()")
+        refuse_in_transaction(self._port, "it reads and then writes: read first, and use replace()")
         while True:
             entry = await self.entry(read=LINEARIZABLE)
-            new = function(default if entry is None else self._readable(entry.value))
-            if await self.replace(new, revision=0 if entry is None else entry.revision, ttl=ttl):
-                return new
+            new_value = function(default if entry is None else self._check_readable(entry.value))
+            if await self.replace(new_value, revision=0 if entry is None else entry.revision, ttl=ttl):
+                return new_value
 
     @single_request(WRITE)
     async def unset(self, *, revision: int | None = None) -> bool:
         """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
-        expected = 0 if revision is None else check_revision(revision)
-        args = [0 if revision is None else Flag.IF_REVISION, expected]
+        expected_revision = 0 if revision is None else check_revision(revision)
+        args = [0 if revision is None else Flag.IF_REVISION, expected_revision]
         return (await self._port.command(self._ref, Op.UNSET, args)).code == Code.OK
 
     def watch(

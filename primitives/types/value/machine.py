@@ -8,7 +8,14 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.replicated import entries, transfer
-from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, TOO_LARGE, bad_op, within
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    bad_op,
+    is_int_within,
+)
 from quorate.primitives.replicated.entries import ENTRIES, encode_entry, meta_of, value_of, write
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX
@@ -23,7 +30,7 @@ from quorate.primitives.wire.operations import (
     Operation,
     Operations,
     Space,
-    revision_check,
+    describe_revision_check,
 )
 from quorate.primitives.wire.pages import encode_page
 
@@ -54,64 +61,68 @@ class QueryOp:
     HAS_REVISION: Final = 3
 
 
-_HAS_REVISION: Final = revision_check()
+_HAS_REVISION: Final = describe_revision_check()
 _BAD_OP: Final = bad_op("value")
 
 
-def _refused(row: bytes | None, flags: int, expected: int) -> bool:
+def _is_condition_unmet(row: bytes | None, flags: int, expected_revision: int) -> bool:
     """Returns whether the flags set a condition that the row does not meet."""
-    return flags & Flag.IF_REVISION != 0 and not entries.has_revision(row, expected)
+    return flags & Flag.IF_REVISION != 0 and not entries.has_revision(row, expected_revision)
 
 
 def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
-    ttl_ms, flags, expected = args or (0, 0, 0)
-    if not (within(ttl_ms, 0, TTL_MS_MAX) and within(flags, 0, 3) and within(expected, 0, INT_MAX)):
+    ttl_ms, flags, expected_revision = args or (0, 0, 0)
+    if not (
+        is_int_within(ttl_ms, 0, TTL_MS_MAX)
+        and is_int_within(flags, 0, 3)
+        and is_int_within(expected_revision, 0, INT_MAX)
+    ):
         return BAD_ARGS
     if not body:
         return BAD_VALUE
     if len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
     meta = meta_of(ctx)
-    at = meta[:8]
-    row = ctx.table(ENTRIES).get(at)
-    before = b"" if row is None or not flags & Flag.PREVIOUS else encode_entry(ctx, row)
-    if _refused(row, flags, expected):
-        return Code.CONDITION, before
-    write(ctx, at, meta, row, body, ttl_ms)
-    return Code.OK, before
+    row_key = meta[:8]
+    row = ctx.table(ENTRIES).get(row_key)
+    previous_entry = b"" if row is None or not flags & Flag.PREVIOUS else encode_entry(ctx, row)
+    if _is_condition_unmet(row, flags, expected_revision):
+        return Code.CONDITION, previous_entry
+    write(ctx, row_key, meta, row, body, ttl_ms)
+    return Code.OK, previous_entry
 
 
 def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
     ttl_ms, length, or_unset = args
-    if not within(ttl_ms, 0, TTL_MS_MAX) or type(or_unset) is not bool:
+    if not is_int_within(ttl_ms, 0, TTL_MS_MAX) or type(or_unset) is not bool:
         return BAD_ARGS
-    if not within(length, 1, len(body) - 1):
+    if not is_int_within(length, 1, len(body) - 1):
         return BAD_VALUE
     if len(body) > VALUE_BYTES_MAX:
         return TOO_LARGE
     meta = meta_of(ctx)
-    at = meta[:8]
-    row = ctx.table(ENTRIES).get(at)
+    row_key = meta[:8]
+    row = ctx.table(ENTRIES).get(row_key)
     if not or_unset if row is None else value_of(ctx, row) != body[:length]:
         return CONDITION
-    write(ctx, at, meta, row, body[length:], ttl_ms)
+    write(ctx, row_key, meta, row, body[length:], ttl_ms)
     return OK
 
 
 def _unset(ctx: Context, args: list[Any], body: bytes) -> Result:
-    flags, expected = args
-    if body or not within(flags, 0, 3) or not within(expected, 0, INT_MAX):
+    flags, expected_revision = args
+    if body or not is_int_within(flags, 0, 3) or not is_int_within(expected_revision, 0, INT_MAX):
         return BAD_ARGS
     meta = meta_of(ctx)
-    at = meta[:8]
-    row = ctx.table(ENTRIES).get(at)
+    row_key = meta[:8]
+    row = ctx.table(ENTRIES).get(row_key)
     if row is None:
         return CONDITION
-    before = encode_entry(ctx, row) if flags & Flag.PREVIOUS else b""
-    if _refused(row, flags, expected):
-        return Code.CONDITION, before
-    entries.delete(ctx, at, meta, row)
-    return Code.OK, before
+    previous_entry = encode_entry(ctx, row) if flags & Flag.PREVIOUS else b""
+    if _is_condition_unmet(row, flags, expected_revision):
+        return Code.CONDITION, previous_entry
+    entries.delete(ctx, row_key, meta, row)
+    return Code.OK, previous_entry
 
 
 _COMMANDS: Final[dict[int, tuple[Callable[[Context, list[Any], bytes], Result], tuple[int, ...]]]] = {
@@ -200,10 +211,10 @@ class ValueMachine(Machine):
         if body or len(args) != (3 if op == QueryOp.PAGE else 0):
             return BAD_ARGS
         if op == QueryOp.PAGE:
-            found = [] if row is None else [(b"", encode_entry(view, row))]
-            return Code.OK, encode_page(found, 1, PAGE_BYTES_MAX)
+            page_rows = [] if row is None else [(b"", encode_entry(view, row))]
+            return Code.OK, encode_page(page_rows, 1, PAGE_BYTES_MAX)
         return CONDITION if row is None else (Code.OK, encode_entry(view, row))
 
-    def timer(self, ctx: Context, payload: bytes) -> None:
+    def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Expires the value."""
-        entries.timer(ctx, payload)
+        entries.on_timer(ctx, payload)

@@ -17,7 +17,7 @@ NO_TIMER: Final = bytes(16)
 LIMITS: Final = struct.Struct(">QQQq")
 """The limits in an answer: the first four fields of :class:`Pace`."""
 _PACE: Final = struct.Struct(">QQQqQQ16s")
-_MS: Final = 1_000_000
+_NS_PER_MS: Final = 1_000_000
 """Nanoseconds per millisecond. Intervals are computed in nanoseconds, so that rounding them up does not
 noticeably lower a rate."""
 
@@ -51,34 +51,34 @@ def encode_pace(pace: Pace) -> bytes:
 
 
 def _interval_ns(pace: Pace) -> int:
-    return -(-pace.per_ms * _MS // pace.rate)
+    return -(-pace.per_ms * _NS_PER_MS // pace.rate)
 
 
 def _ahead_ns(pace: Pace, now_ms: int) -> int:
-    return max(0, (pace.paid_until_ms - now_ms) * _MS + pace.paid_rest_ns)
+    return max(0, (pace.paid_until_ms - now_ms) * _NS_PER_MS + pace.paid_rest_ns)
 
 
-def by_rate(pace: Pace, now_ms: int) -> int:
+def count_allowed_by_rate(pace: Pace, now_ms: int) -> int:
     """Returns how many tasks the rate limit allows to start now."""
     if not pace.rate:
         return INT_MAX
     return max(0, pace.burst + -_ahead_ns(pace, now_ms) // _interval_ns(pace))
 
 
-def permitted(pace: Pace, now_ms: int, assigned: int) -> int:
+def count_allowed_starts(pace: Pace, now_ms: int, assigned: int) -> int:
     """Returns how many tasks may start now under both limits, given that ``assigned`` tasks are running."""
-    count = by_rate(pace, now_ms)
+    count = count_allowed_by_rate(pace, now_ms)
     return count if pace.running < 0 else max(0, min(count, pace.running - assigned))
 
 
-def started(pace: Pace, now_ms: int, count: int) -> Pace:
+def record_starts(pace: Pace, now_ms: int, count: int) -> Pace:
     """Returns ``pace`` with the start of ``count`` tasks charged to its rate."""
     if not pace.rate:
         return pace
-    ahead_ms, rest_ns = divmod(_ahead_ns(pace, now_ms) + count * _interval_ns(pace), _MS)
+    ahead_ms, rest_ns = divmod(_ahead_ns(pace, now_ms) + count * _interval_ns(pace), _NS_PER_MS)
     return pace._replace(paid_until_ms=min(now_ms + ahead_ms, INT_MAX), paid_rest_ns=rest_ns)
 
 
 def next_start_ms(pace: Pace) -> int:
     """Returns the earliest log time at which the rate limit allows the next task to start."""
-    return pace.paid_until_ms - ((pace.burst - 1) * _interval_ns(pace) - pace.paid_rest_ns) // _MS
+    return pace.paid_until_ms - ((pace.burst - 1) * _interval_ns(pace) - pace.paid_rest_ns) // _NS_PER_MS

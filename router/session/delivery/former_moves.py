@@ -31,15 +31,20 @@ from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer
-from quorate.router.session.calls import Call, IdleRow, SessionContext, session_lost
+from quorate.router.session.calls import Call, IdleRow, SessionContext, session_lost_error
 from quorate.router.session.delivery.pipelines import Pipeline
-from quorate.router.session.delivery.registrations import Event, Registration, RegistrationState, end_request
+from quorate.router.session.delivery.registrations import (
+    Event,
+    Registration,
+    RegistrationState,
+    new_end_request,
+)
 from quorate.router.session.delivery.slot_commands import Pace
 from quorate.router.session.network.connections import Outgoing
 
 USED_NUMBERS_MAX: Final = 32
 """The client remembers this many session numbers for a slot. Groups have long forgotten older ones."""
-MOVED_KEPT_MAX: Final = 256
+MOVED_SLOTS_KEPT_MAX: Final = 256
 """If more than this many slots have moved into a group, the client stops renewing its leases in all the idle
 ones, because each costs time whenever the client sends to the group. It cannot keep only some of them, since
 the slots of one move share a lease."""
@@ -63,12 +68,12 @@ class ProbingRegistration(Registration):
         """Sends a no-op ahead of the first command in each slot where the client has used this session number
         before. Its answer shows whether the old deduplication table has expired. If the table still exists,
         the group would mistake new commands for retries."""
-        context, used = self._context, self._context.used_numbers
-        if not used or context.has_level_of_holds or self.state is not _READY:
+        context, used_numbers = self._context, self._context.used_numbers
+        if not used_numbers or context.has_level_of_holds or self.state is not _READY:
             return
         for slot, pipeline in self.active.items():
-            if not pipeline.has_sequences and slot in used and self.number in used[slot]:
-                row = used[slot][self.number]
+            if not pipeline.has_sequences and slot in used_numbers and self.number in used_numbers[slot]:
+                row = used_numbers[slot][self.number]
                 # A probe proves nothing if an old command may still wait in the slot, or arrive later. Only a
                 # higher epoch makes the group refuse delayed copies.
                 if row is None or row.epoch >= context.epoch(slot):
@@ -76,15 +81,15 @@ class ProbingRegistration(Registration):
                     return
                 pipeline.probe(row.revision)
 
-    def _applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
-        probed = pipeline.probed_revision
-        if probed and (answer.code != Code.OK or answer.revision <= probed):
+    def _on_applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
+        probed_revision = pipeline.probed_revision
+        if probed_revision and (answer.code != Code.OK or answer.revision <= probed_revision):
             pipeline.settle(call)  # The answer came from the old row's deduplication table.
             if self.state is _READY:
                 self.give_up_session_number()
         else:
             pipeline.probed_revision = 0
-            super()._applied(pipeline, call, answer)
+            super()._on_applied(pipeline, call, answer)
 
     def give_up_session_number(self) -> None:
         """Abandons this registration, so that the client must register again. Everything held under it is
@@ -94,19 +99,23 @@ class ProbingRegistration(Registration):
         if is_busy:
             self._lose_all_deferred()
         else:
-            self._happened(Event.DRAINED)
+            self._transition(Event.DRAINED)
             self._end_pipelines()
 
-    def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+    def _end_pipeline(
+        self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost_error
+    ) -> Pipeline:
         context = self._context
         if pipeline.has_sequences and not context.has_level_of_holds:
             is_idle = self.state is _READY and pipeline.is_idle and pipeline.has_row
-            used = context.used_numbers.setdefault(pipeline.slot, {})
+            slot_numbers = context.used_numbers.setdefault(pipeline.slot, {})
             # Reinsert the number at the end, because the first entry is evicted first.
-            used.pop(self.number, None)
-            used[self.number] = IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
-            if len(used) > USED_NUMBERS_MAX:
-                del used[next(iter(used))]
+            slot_numbers.pop(self.number, None)
+            slot_numbers[self.number] = (
+                IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
+            )
+            if len(slot_numbers) > USED_NUMBERS_MAX:
+                del slot_numbers[next(iter(slot_numbers))]
         return super()._end_pipeline(pipeline, error)
 
     def remove(self, slot: int) -> list[Call]:
@@ -143,8 +152,8 @@ class MovedRegistration(ProbingRegistration):
         arrived in their group. If the slot brought a deduplication table along, that group permanently
         refuses their commands in the slot."""
         self.is_surplus = False
-        """Whether to let this registration expire as soon as it is idle, because more than ``MOVED_KEPT_MAX``
-        slots have moved."""
+        """Whether to let this registration expire as soon as it is idle, because more than
+        ``MOVED_SLOTS_KEPT_MAX`` slots have moved."""
         self._source: Registration | None = None
         """The client's own registration in an earlier group of the slot, which has the same number."""
         self._wanted_until_ms = 0
@@ -165,7 +174,7 @@ class MovedRegistration(ProbingRegistration):
             self._source, self._is_unknown = previous._source, previous._is_unknown
         self.state, self.number, self.lease = previous.state, previous.number, previous.lease
         if previous.state is RegistrationState.LEAVING:
-            self._end_request = end_request(self._context, self.group, self.number, slot)
+            self._end_request = new_end_request(self._context, self.group, self.number, slot)
             return
         pipeline = self.pipelines[slot] = previous.pipelines.pop(slot)
         previous.hold_back(slot)
@@ -195,7 +204,7 @@ class MovedRegistration(ProbingRegistration):
         source, pipeline = self._source, self.pipelines.get(self.slot)
         if source is None or pipeline is None or not pipeline.has_row:
             return False
-        is_barred = any(own.uses(self.number) for own in self.barred_in)
+        is_barred = any(registration.uses(self.number) for registration in self.barred_in)
         if not is_barred and not (source.uses(self.number) and _holds_or_waits(source)):
             return False
         self._wanted_until_ms = now_ms + self._context.settings.idle_ms
@@ -211,8 +220,8 @@ class MovedRegistration(ProbingRegistration):
     def lease_state(self, now_ms: int) -> str:
         return LeaseState.CONNECTED if self._is_unknown else super().lease_state(now_ms)
 
-    def confirmed(self, now_ms: int, sent_ms: int) -> None:
-        super().confirmed(now_ms, sent_ms)
+    def on_confirmed(self, now_ms: int, sent_ms: int) -> None:
+        super().on_confirmed(now_ms, sent_ms)
         self._is_confirmed = True
 
     @property
@@ -221,7 +230,7 @@ class MovedRegistration(ProbingRegistration):
         never heard of this registration."""
         return not (self.is_shared or self._is_confirmed or self.lease is None or self.lease.is_in_use)
 
-    def reported_gone(self, now_ms: int) -> None:
+    def on_reported_gone(self, now_ms: int) -> None:
         """Handles a keepalive reply in which a moved slot's new group says that it does not know this
         registration. That usually ends the registration.
 
@@ -232,36 +241,38 @@ class MovedRegistration(ProbingRegistration):
         self.check_lease(now_ms)
         pipeline = self.pipelines.get(self.slot)
         if not (self._may_be_unknown and pipeline is not None and pipeline.is_busy and not pipeline.has_row):
-            self._ended()
+            self._on_ended()
 
-    def _ended(self) -> None:
+    def _on_ended(self) -> None:
         if self.state is _READY and self._may_be_unknown:
             self._is_unknown = True
             self._lapse(is_reported=False)  # Nothing was held, so the program has lost nothing.
         else:
-            super()._ended()
+            super()._on_ended()
 
     def _on_session_lost(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
-        self._ended()
+        self._on_ended()
         if not self._is_unknown or pipeline.has_row or not answer.revision:
-            self._refused(pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0))
+            self._requeue_or_fail(
+                pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0)
+            )
             return
         # The slot has no deduplication table under this session number, so the group refuses the other
         # commands too. Commands of earlier epochs are refused everywhere. So the number counts as unused if
         # the slot returns.
         pipeline.forget_requests()
-        for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
-            self._refused(pipeline, sent, is_unapplied=True)
+        for sent_call in (*pipeline.plain.values(), *pipeline.deferred.values()):
+            self._requeue_or_fail(pipeline, sent_call, is_unapplied=True)
         pipeline.forget_sequences()
 
 
 def _holds_or_waits(registration: Registration) -> bool:
     """Whether the client holds a grant, or waits for a grant, under ``registration``."""
-    held = registration.lease is not None and registration.lease.is_in_use
-    return held or any(pipeline.deferred for pipeline in registration.pipelines.values())
+    holds_grant = registration.lease is not None and registration.lease.is_in_use
+    return holds_grant or any(pipeline.deferred for pipeline in registration.pipelines.values())
 
 
-class FormerMoves:
+class LegacyMoves:
     """Follows slot moves below feature level 8. It holds the client's own registration with a group, and the
     registrations that arrived in that group with moved slots."""
 
@@ -275,7 +286,7 @@ class FormerMoves:
         """The registrations that arrived with moved slots, by slot."""
 
     @property
-    def needs_own(self) -> bool:
+    def needs_own_registration(self) -> bool:
         """Whether the client must stay registered with this group for the sake of a slot that moved here.
         That is so if the slot has unfinished commands or grants under a session number from its old group
         that happens to equal the client's number in this group. The group may then treat both registrations
@@ -291,22 +302,27 @@ class FormerMoves:
             moved.add_control_requests(now_ms, outgoing)
             moved.add_commands(now_ms, outgoing)
 
-    def take_over(self, now_ms: int, slot: int, previous: FormerMoves) -> list[Call]:
+    def take_over(self, now_ms: int, slot: int, previous: LegacyMoves) -> list[Call]:
         """Takes over the client's commands and lease for a slot that moved here from the group of
         ``previous``. That is this group itself if the slot left and came back. Returns the commands that must
         be routed and renumbered, or an empty list if they keep their sequence numbers."""
-        own, arrived = self.own, previous.moved_in.pop(slot, None)
-        if arrived is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
+        own_registration, moved_earlier = self.own, previous.moved_in.pop(slot, None)
+        if moved_earlier is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
             # No command has a sequence number yet, so there is no deduplication table to follow.
             return previous.own.remove(slot)
-        moved = self.moved_in[slot] = MovedRegistration(own.group, slot, self._context, self._pace)
-        moved.inherit(now_ms, arrived or previous.own)
-        if arrived is not None:
-            moved.barred_in = [barred for barred in arrived.barred_in if barred is not own]
-        if own.number == moved.number:
-            moved.barred_in.append(own)
+        moved = self.moved_in[slot] = MovedRegistration(
+            own_registration.group, slot, self._context, self._pace
+        )
+        moved.inherit(now_ms, moved_earlier or previous.own)
+        if moved_earlier is not None:
+            moved.barred_in = [barred for barred in moved_earlier.barred_in if barred is not own_registration]
+        if own_registration.number == moved.number:
+            moved.barred_in.append(own_registration)
             moved.is_shared = slot in moved.pipelines and not moved.pipelines[slot].has_row
-        if moved.is_shared and own.state in (RegistrationState.REGISTERING, RegistrationState.LEAVING):
+        if moved.is_shared and own_registration.state in (
+            RegistrationState.REGISTERING,
+            RegistrationState.LEAVING,
+        ):
             self.end_shared()  # A request that ends this session number is in flight.
         return []
 
@@ -318,11 +334,11 @@ class FormerMoves:
             if moved.is_shared and moved.state is _READY:
                 moved.give_up_session_number()
 
-    def join_moved(self, now_ms: int) -> None:
+    def retire_moved(self, now_ms: int) -> None:
         """Discards the separate registration of each slot that moved here, once nothing depends on that
         registration. The slot's commands then use the client's direct registration with this group."""
-        own, used = self.own, self._context.used_numbers
-        are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
+        own_registration, used_numbers = self.own, self._context.used_numbers
+        are_too_many = len(self.moved_in) > MOVED_SLOTS_KEPT_MAX
         for slot, moved in list(self.moved_in.items()):
             if moved.state is _READY:
                 moved.is_surplus = moved.is_surplus or are_too_many
@@ -330,11 +346,13 @@ class FormerMoves:
                     continue
                 # Under a session number that the slot already knows, the group would mistake new commands for
                 # retries.
-                is_used = own.number == moved.number or (slot in used and own.number in used[slot])
-                if is_used and own.state is _READY:
+                is_used = own_registration.number == moved.number or (
+                    slot in used_numbers and own_registration.number in used_numbers[slot]
+                )
+                if is_used and own_registration.state is _READY:
                     continue
             elif not moved.is_over:
                 continue
             del self.moved_in[slot]
             for call in moved.remove(slot):
-                own.add(call)
+                own_registration.add(call)

@@ -37,9 +37,9 @@ from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId, SlotId
 from quorate.primitives.wire.records import Answer, SessionOp, Type
-from quorate.router.session.calls import Call, CallKind, SessionContext, client_closed
+from quorate.router.session.calls import Call, CallKind, SessionContext, client_closed_error
 from quorate.router.session.delivery.pipelines import Pipeline
-from quorate.router.session.delivery.registrations import MOVING_MS, Registration, end_request
+from quorate.router.session.delivery.registrations import MOVING_KEEPALIVE_MS, Registration, new_end_request
 from quorate.router.session.delivery.slot_commands import Pace, SlotCommands
 from quorate.router.session.leasing.leases import LeaseClock
 from quorate.router.session.network.connections import Outgoing
@@ -70,23 +70,25 @@ class Joins(SlotCommands):
     The slots in ``active`` have a request to send.
     """
 
-    __slots__ = ("_is_closing", "_joins", "_own", "check_ms")
+    __slots__ = ("_is_closing", "_joins", "_registration", "check_ms")
 
-    def __init__(self, group: GroupId, context: SessionContext, pace: Pace, own: Registration) -> None:
+    def __init__(
+        self, group: GroupId, context: SessionContext, pace: Pace, registration: Registration
+    ) -> None:
         super().__init__(group, context, pace)
-        self._own: Final = own
+        self._registration: Final = registration
         self._joins: Final[dict[int, _Join]] = {}
         self._is_closing = False
         self.check_ms = 0
         """When :meth:`check` must run next. It matters only while slots wait for a JOIN."""
 
-    def clock(self, slot: int) -> LeaseClock | None:
-        return self._joins[slot].clock or self._own.lease
+    def lease_clock(self, slot: int) -> LeaseClock | None:
+        return self._joins[slot].clock or self._registration.lease
 
     def _is_used(self, slot: int) -> bool:
         join = self._joins[slot]
-        held = join.clock is not None and join.clock.is_in_use
-        return held or join.number != 0 or join.request is not None or not self.pipelines[slot].is_idle
+        holds_grant = join.clock is not None and join.clock.is_in_use
+        return holds_grant or join.number != 0 or join.request is not None or not self.pipelines[slot].is_idle
 
     @property
     def is_in_use(self) -> bool:
@@ -104,39 +106,41 @@ class Joins(SlotCommands):
         """Returns ``suspended`` if the client holds a grant in a slot that has just moved here, and the
         confirmation of that slot's lease is overdue. Otherwise returns ``connected``."""
         for join in self._joins.values():
-            if join.clock is not None and join.clock.is_in_use and join.clock.suspends_ms() <= now_ms:
+            if join.clock is not None and join.clock.is_in_use and join.clock.suspension_time_ms() <= now_ms:
                 return LeaseState.SUSPENDED
         return LeaseState.CONNECTED
 
     # --- Coming and going ---------------------------------------------------------------------------
 
-    def arrived(self, now_ms: int, pipeline: Pipeline, previous: LeaseClock) -> None:
+    def on_slot_arrived(self, now_ms: int, pipeline: Pipeline, previous_lease: LeaseClock) -> None:
         """Takes over the command queue of a slot that has moved to this group, and keeps its sequence
-        numbers. ``previous`` is the slot's lease as the source group last confirmed it."""
-        clock = previous.successor(self.group)
+        numbers. ``previous_lease`` is the slot's lease as the source group last confirmed it."""
+        clock = previous_lease.successor(self.group)
         if pipeline.lease is not None:
             pipeline.lease.follow(clock)
         pipeline.forget_requests()
         for call in pipeline.calls():
             # This invalidates any answer that is being held back for the call.
             call.group, call.request = self.group, 0
-        self._put(pipeline, clock)
-        self._own.keepalive_ms = self.check_ms = now_ms  # The JOIN may have to wait for a newer confirmation.
+        self._add_slot(pipeline, clock)
+        self._registration.keepalive_ms = self.check_ms = (
+            now_ms  # The JOIN may have to wait for a newer confirmation.
+        )
 
-    def _begin(self, pipeline: Pipeline, number: int = 0) -> None:
+    def _begin_new_table(self, pipeline: Pipeline, number: int = 0) -> None:
         """Queues a JOIN request that makes the group start an empty deduplication table for the client in a
         moved slot. Gives ``pipeline``, the slot's command queue, a new id (incarnation) for that table.
         ``number`` is the session number under which an earlier JOIN for the slot was sent, or 0."""
         pipeline.incarnation = self._context.next_incarnation()
-        self._put(pipeline, None, number)
+        self._add_slot(pipeline, None, number)
 
-    def _put(self, pipeline: Pipeline, clock: LeaseClock | None, number: int = 0) -> None:
+    def _add_slot(self, pipeline: Pipeline, clock: LeaseClock | None, number: int = 0) -> None:
         join = self._joins[pipeline.slot] = _Join(clock)
         join.number = number
         self.pipelines[pipeline.slot] = pipeline
         self.rewind_pipeline(pipeline)
 
-    def _pop(self, slot: int) -> Pipeline:
+    def _pop_slot(self, slot: int) -> Pipeline:
         self.hold_back(slot)
         request = self._joins.pop(slot).request
         if request is not None:
@@ -148,13 +152,13 @@ class Joins(SlotCommands):
         # The slot has moved again before its JOIN was answered. Its lease keeps the deadline that it arrived
         # with.
         if join.clock is not None and not self._is_orphan(join):
-            return self._pop(slot), join.clock
+            return self._pop_slot(slot), join.clock
         return self._drop(slot), None
 
     def _drop(self, slot: int) -> Pipeline:
         """Gives up the client's grants in a moved slot, and fails the commands that were sent there and not
         answered. Returns a new command queue with the remaining commands, which need new sequence numbers."""
-        clock, pipeline = self._joins[slot].clock, self._pop(slot)
+        clock, pipeline = self._joins[slot].clock, self._pop_slot(slot)
         if clock is not None:
             clock.lose()
             if clock.is_in_use or pipeline.is_busy:
@@ -170,10 +174,10 @@ class Joins(SlotCommands):
         """
         number = self._joins[slot].number
         pipeline = self._drop(slot)
-        if self._own.uses(number):
-            self._begin(pipeline, number)
+        if self._registration.uses(number):
+            self._begin_new_table(pipeline, number)
         elif len(pipeline.waiting):
-            self._begin(pipeline)
+            self._begin_new_table(pipeline)
 
     def lose_all(self) -> list[Call]:
         """Gives up the client's grants and sent commands in all slots that have moved to this group and
@@ -189,16 +193,18 @@ class Joins(SlotCommands):
         for slot, join in list(self._joins.items()):
             if join.request is not None and join.request.kind == CallKind.END_SESSION:
                 continue
-            is_needed, pipeline = join.clock is not None and self._is_used(slot), self._pop(slot)
+            is_needed, pipeline = join.clock is not None and self._is_used(slot), self._pop_slot(slot)
             if join.clock is not None:
                 join.clock.lose()
-            for call in self._end_pipeline(pipeline, client_closed).waiting.drain():
-                self._context.finish(call, None, client_closed())
+            for call in self._end_pipeline(pipeline, client_closed_error).waiting.drain():
+                self._context.finish(call, None, client_closed_error())
             # Ending the client's registration would not release the grants in this slot, unless the slot has
             # already joined it.
             if is_needed:
-                self._put(Pipeline(slot), None)
-                self._joins[slot].request = end_request(self._context, self.group, pipeline.incarnation, slot)
+                self._add_slot(Pipeline(slot), None)
+                self._joins[slot].request = new_end_request(
+                    self._context, self.group, pipeline.incarnation, slot
+                )
                 self.active[slot] = self.pipelines[slot]
         return not self._joins
 
@@ -208,7 +214,7 @@ class Joins(SlotCommands):
         """Whether the client's grants in a moved slot must count as lost, because they may have ended with a
         registration. That is so if the client has asked the slot's new group to attach them to its
         registration there (the request ``join``), and that registration has since ended."""
-        return join.number != 0 and not self._own.uses(join.number)
+        return join.number != 0 and not self._registration.uses(join.number)
 
     def _is_lost(self, now_ms: int, join: _Join) -> bool:
         return self._is_orphan(join) or (join.clock is not None and not join.clock.is_alive(now_ms))
@@ -223,7 +229,7 @@ class Joins(SlotCommands):
         """
         if now_ms < self.check_ms:
             return
-        self.check_ms = now_ms + max(MOVING_MS, self._context.settings.keepalive_urgent_ms)
+        self.check_ms = now_ms + max(MOVING_KEEPALIVE_MS, self._context.settings.keepalive_urgent_ms)
         for slot, join in list(self._joins.items()):
             if self._is_lost(now_ms, join):
                 self._lose(slot)
@@ -232,7 +238,7 @@ class Joins(SlotCommands):
                 if join.request is None and join.clock.is_in_use:
                     self.active[slot] = self.pipelines[slot]
             elif not self._is_used(slot):
-                self._pop(slot)
+                self._pop_slot(slot)
 
     # --- Requests and answers -----------------------------------------------------------------------
 
@@ -255,21 +261,21 @@ class Joins(SlotCommands):
         slot's commands and grants can continue only under a registration with the new group."""
         return bool(self.active) and not self._is_closing
 
-    def take_unjoined(self) -> None:
+    def hold_back_unjoined(self) -> None:
         """Holds back the commands of each slot in which the client is about to number commands from 1 again,
         if the slot has moved since the client first used it. Queues a request (JOIN) for an empty
         deduplication table there first. An old table would make the group mistake the new commands for
         retries."""
-        own = self._own
-        for slot, pipeline in list(own.active.items()):
-            if not pipeline.incarnation and own.is_ready and self._context.must_join(slot):
-                own.hold_back(slot)
-                self._begin(own.pipelines.pop(slot))
+        registration = self._registration
+        for slot, pipeline in list(registration.active.items()):
+            if not pipeline.incarnation and registration.is_ready and self._context.must_join(slot):
+                registration.hold_back(slot)
+                self._begin_new_table(registration.pipelines.pop(slot))
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
         """Adds to ``outgoing``, a connection's send buffer, the requests that attach moved slots to the
         client's registration, or that release their grants when the client closes."""
-        own = self._own
+        registration = self._registration
         for slot in list(self.active):
             join = self._joins[slot]
             if self._is_lost(now_ms, join):
@@ -279,48 +285,50 @@ class Joins(SlotCommands):
                 join = self._joins[slot]
             call = join.request
             if call is None:
-                if self._is_closing or own.lease is None or not own.is_ready:
+                if self._is_closing or registration.lease is None or not registration.is_ready:
                     continue
                 # After the JOIN, the grants in the slot end with the registration. Their holder trusts the
                 # slot's lease until the JOIN is answered, so the registration's lease must last at least as
                 # long.
-                if join.clock is not None and join.clock.confirmed_ms > own.lease.confirmed_ms:
+                if join.clock is not None and join.clock.confirmed_ms > registration.lease.confirmed_ms:
                     continue
                 # From now on this registration may own the deduplication table, even if no answer comes.
-                join.number = own.number
+                join.number = registration.number
                 call = join.request = self._join_request(self.pipelines[slot])
             del self.active[slot]
             if call.link is None:
                 self._pace.sent(now_ms, call)
-                outgoing.add(self.group, call, self._record(call))
+                outgoing.add(self.group, call, self._encode_request(call))
 
     def _join_request(self, pipeline: Pipeline) -> Call:
         call = Call(CallKind.JOIN, Type.SESSION, SessionOp.JOIN, pack([pipeline.incarnation]), b"")
         call.group, call.slot = self.group, SlotId(pipeline.slot)
         return call
 
-    def _record(self, call: Call) -> bytes:
+    def _encode_request(self, call: Call) -> bytes:
         if call.kind == CallKind.END_SESSION:
             return call.body
         context = self._context
-        head = self.pipelines[call.slot].head(context.session_id, self._own.number, context.epoch(call.slot))
+        head = self.pipelines[call.slot].head(
+            context.session_id, self._registration.number, context.epoch(call.slot)
+        )
         return call.command_record(head, 0, ())
 
-    def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
-        slot, own = call.slot, self._own
+    def on_answer(self, now_ms: int, call: Call, answer: Answer) -> None:
+        slot, registration = call.slot, self._registration
         if call.kind == CallKind.END_SESSION:
-            self._pop(slot)
+            self._pop_slot(slot)
             return
-        own.check_lease(now_ms)
+        registration.check_lease(now_ms)
         if answer.code == Code.SESSION_LOST and not self._is_orphan(self._joins[slot]):
-            own.reported_gone(now_ms)
+            registration.on_reported_gone(now_ms)
         # CONDITION means that this deduplication table has ended. An OK after the lease's end may mean that
         # the table had expired, and that the group has started an empty one.
         if answer.code == Code.CONDITION or self._is_lost(now_ms, self._joins[slot]):
             self._lose(slot)
         elif answer.code == Code.OK:
-            self._pace.succeeded()
-            own.take_in(self._pop(slot))
+            self._pace.on_success()
+            registration.adopt_pipeline(self._pop_slot(slot))
         else:  # The group's leader may not know the cluster's feature level yet.
             self._pace.block(now_ms)
             self.rewind_pipeline(self.pipelines[slot])

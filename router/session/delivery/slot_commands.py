@@ -9,7 +9,7 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer, SessionOp, Type
-from quorate.router.session.calls import Call, CallKind, SessionContext, error_of, session_lost
+from quorate.router.session.calls import Call, CallKind, SessionContext, error_of, session_lost_error
 from quorate.router.session.delivery.pipelines import Pipeline
 from quorate.router.session.leasing.leases import LeaseClock, SlotLease
 from quorate.router.session.settings import Backoff
@@ -54,7 +54,7 @@ class Pace:
             wait_ms = hint_ms + self._random.randrange(0, hint_ms // 2 + 1)
         self.blocked_until_ms = now_ms + wait_ms
 
-    def succeeded(self) -> None:
+    def on_success(self) -> None:
         """Resets the backoff and the timeout, because the group has served a request."""
         if self.backoff.tries:
             self.backoff.reset()
@@ -96,22 +96,26 @@ class SlotCommands:
         """
         if not call.deferred or not call.sends:
             return None
-        withdraw = Call(CallKind.COMMAND, Type.SESSION, SessionOp.WITHDRAW, pack([call.sequence]), b"")
-        withdraw.slot, withdraw.primitive, withdraw.partition = call.slot, call.primitive, call.partition
-        withdraw.group = self.group
-        withdraw.carry_on = True
-        withdraw.withdraws, call.withdrawal = call, withdraw
+        withdrawal = Call(CallKind.COMMAND, Type.SESSION, SessionOp.WITHDRAW, pack([call.sequence]), b"")
+        withdrawal.slot, withdrawal.primitive, withdrawal.partition = (
+            call.slot,
+            call.primitive,
+            call.partition,
+        )
+        withdrawal.group = self.group
+        withdrawal.carry_on = True
+        withdrawal.withdraws, call.withdrawal = call, withdrawal
         pipeline = self.pipeline(call.slot)
-        pipeline.waiting.push_front(withdraw)  # It goes first, because a cancelled caller waits for it.
+        pipeline.waiting.push_front(withdrawal)  # It goes first, because a cancelled caller waits for it.
         self.active[call.slot] = pipeline
-        return withdraw
+        return withdrawal
 
     def expects(self, call: Call) -> bool:
         """Whether ``call`` is still among its slot's sent and unfinished commands, so that an answer to it
         must be handled."""
         pipeline = self.pipelines.get(call.slot)
-        held = None if pipeline is None else pipeline.deferred if call.deferred else pipeline.plain
-        return held is not None and held.get(call.sequence) is call
+        sent_calls = None if pipeline is None else pipeline.deferred if call.deferred else pipeline.plain
+        return sent_calls is not None and sent_calls.get(call.sequence) is call
 
     def rewind_pipeline(self, pipeline: Pipeline) -> None:
         """Queues a slot's unanswered commands to be sent again."""
@@ -133,7 +137,7 @@ class SlotCommands:
                 self._context.finish(call, answer, error)
         self.active.clear()
 
-    def clock(self, slot: int) -> LeaseClock | None:
+    def lease_clock(self, slot: int) -> LeaseClock | None:
         """Returns the lease on which the client's grants in ``slot`` depend now; None if there is none
         yet."""
         raise NotImplementedError
@@ -141,7 +145,7 @@ class SlotCommands:
     def slot_lease(self, slot: int) -> SlotLease | None:
         """Returns the object that counts the client's grants in ``slot``, and that points to their current
         lease even after the slot has moved; None before the first registration."""
-        lease = self.clock(slot)
+        lease = self.lease_clock(slot)
         if lease is None:
             return None
         pipeline = self.pipeline(slot)
@@ -149,7 +153,7 @@ class SlotCommands:
             pipeline.lease = SlotLease(lease)
         return pipeline.lease
 
-    def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
+    def on_answer(self, now_ms: int, call: Call, answer: Answer) -> None:
         """Handles the group's answer to ``call``, a request that this object has sent."""
         raise NotImplementedError
 
@@ -160,7 +164,9 @@ class SlotCommands:
         numbers."""
         raise NotImplementedError
 
-    def _end_pipeline(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+    def _end_pipeline(
+        self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost_error
+    ) -> Pipeline:
         """Fails the sent and unanswered commands in ``pipeline``, a slot's command queue, since their outcome
         is unknown. Returns a new queue with the commands that were never sent, or are known to have had no
         effect."""

@@ -29,11 +29,11 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, PrimitiveId, SlotId
 from quorate.primitives.wire.records import Answer, SessionOp, TakeOver, Type, encode_take_over
-from quorate.primitives.wire.takeovers import Found, FoundRow, decode_found
+from quorate.primitives.wire.takeovers import SessionSlotState, TakeoverResult, decode_takeover_result
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, CallQueue, SessionContext
 from quorate.router.session.delivery.groups import GroupSession
 from quorate.router.session.delivery.pipelines import Pipeline
-from quorate.router.session.delivery.registrations import MOVING_MS
+from quorate.router.session.delivery.registrations import MOVING_KEEPALIVE_MS
 from quorate.router.session.leasing.leases import LeaseClock, SlotLease
 from quorate.router.shardmap import ShardMap
 
@@ -41,7 +41,7 @@ GrantKey = tuple[PrimitiveId, tuple[Any, ...]]
 """A grant's primitive, and the arguments of the command that releases it."""
 
 
-class Adopted(NamedTuple):
+class AdoptedGrant(NamedTuple):
     """A grant, such as a lock, that the program has claimed from the session's previous client and that its
     group has confirmed."""
 
@@ -54,22 +54,22 @@ class Adopted(NamedTuple):
 class Takeover:
     """The takeover of one session, in all groups."""
 
-    __slots__ = ("_claimed", "_context", "_refusal", "_strays", "_versions", "adopted", "waiting")
+    __slots__ = ("_claimed", "_context", "_map_versions", "_refusal", "_strays", "adopted", "waiting")
 
     def __init__(self, context: SessionContext, claimed: Collection[GrantKey]) -> None:
         self._context: Final = context
         self._claimed: Final = claimed
         self._strays: Final[set[int]] = set()
-        self._versions: Final[dict[int, int]] = {}
+        self._map_versions: Final[dict[int, int]] = {}
         """By group: the shard map's version at the time of the TAKE_OVER request to that group."""
         self._refusal: Answer | None = None
         """The answer which says that a later generation has taken the session."""
-        self.adopted: Final[dict[GrantKey, Adopted]] = {}
+        self.adopted: Final[dict[GrantKey, AdoptedGrant]] = {}
         self.waiting: Final = CallQueue()
         """The calls whose groups have not answered yet."""
         context.continue_session()
 
-    def holds_back(self, group: GroupSession, call: Call) -> bool:
+    def try_hold_back(self, group: GroupSession, call: Call) -> bool:
         """Holds ``call`` back if it must wait for its group's answer to TAKE_OVER, or fails it if the
         takeover was refused. Returns whether it did either."""
         if self._refusal is not None:
@@ -88,20 +88,22 @@ class Takeover:
 
     def ask(self, groups: Collection[GroupSession], shard_map: ShardMap) -> None:
         """Queues a TAKE_OVER request for each group that still needs one under ``shard_map``."""
-        with_strays = {shard_map.group(slot) for slot in self._strays}
+        groups_with_strays = {shard_map.group(slot) for slot in self._strays}
         for group in groups:
-            is_due = group.group != SYSTEM_GROUP and (not group.is_fenced or group.group in with_strays)
+            is_due = group.group != SYSTEM_GROUP and (
+                not group.is_fenced or group.group in groups_with_strays
+            )
             if group.group not in shard_map.groups:
                 group.set_takeover_request(None)
             elif is_due and group.takeover_request is None and self._refusal is None:
-                self._request(group, shard_map)
+                self._queue_request(group, shard_map)
 
-    def _request(self, group: GroupSession, shard_map: ShardMap) -> None:
+    def _queue_request(self, group: GroupSession, shard_map: ShardMap) -> None:
         call = Call(
             CallKind.TAKE_OVER, Type.SESSION, 0, b"", encode_take_over(TakeOver(self._context.session_id))
         )
         call.group, call.slot = group.group, GROUP_SLOT
-        self._versions[group.group] = shard_map.version
+        self._map_versions[group.group] = shard_map.version
         group.set_takeover_request(call)
 
     def on_answer(self, now_ms: int, group: GroupSession, call: Call, answer: Answer) -> bool:
@@ -112,71 +114,78 @@ class Takeover:
         if answer.code == Code.DENIED and answer.revision:
             self._refusal = answer
             return True
-        if answer.code == Code.OK and self._versions[group.group] == shard_map.version:
-            found = decode_found(answer.result)
-            lease = LeaseClock(self._context.settings, group.group, found.number, call.sent_ms)
-            if lease.is_alive(now_ms) and _fits(found, shard_map):
-                group.succeeded()
-                self._adopt(now_ms, group, found, lease, shard_map)
+        if answer.code == Code.OK and self._map_versions[group.group] == shard_map.version:
+            session_state = decode_takeover_result(answer.result)
+            lease = LeaseClock(self._context.settings, group.group, session_state.number, call.sent_ms)
+            if lease.is_alive(now_ms) and _matches_map(session_state, shard_map):
+                group.on_success()
+                self._adopt(now_ms, group, session_state, lease, shard_map)
                 return True
         if answer.code in (Code.OK, Code.CONDITION):
-            group.blocked_until_ms = now_ms + MOVING_MS
+            group.blocked_until_ms = now_ms + MOVING_KEEPALIVE_MS
         else:
             group.block(now_ms)
-        self._request(group, shard_map)
+        self._queue_request(group, shard_map)
         return False
 
     def _adopt(
-        self, now_ms: int, group: GroupSession, found: Found, lease: LeaseClock, shard_map: ShardMap
+        self,
+        now_ms: int,
+        group: GroupSession,
+        session_state: TakeoverResult,
+        lease: LeaseClock,
+        shard_map: ShardMap,
     ) -> None:
         is_first = not group.is_fenced
         group.is_fenced, group.used_ms = True, now_ms
-        if is_first and found.number:
+        if is_first and session_state.number:
             group.own.adopt(lease)
         # If a slot has two deduplication tables, the previous client has abandoned the older one.
-        for row in sorted(found.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
+        for row in sorted(session_state.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
             is_new = is_first or (row.is_inherited and row.slot in self._strays)
             is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
             if is_new and not is_used and row.epoch == shard_map.epoch(row.slot):
                 self._adopt_row(now_ms, group, row, lease)
         self._strays.difference_update([one for one in self._strays if shard_map.group(one) == group.group])
 
-    def _adopt_row(self, now_ms: int, group: GroupSession, row: FoundRow, lease: LeaseClock) -> None:
+    def _adopt_row(self, now_ms: int, group: GroupSession, row: SessionSlotState, lease: LeaseClock) -> None:
         pipeline = Pipeline(row.slot)
         pipeline.continue_after(row.incarnation, row.last)
         slot_lease = pipeline.lease = SlotLease(lease)
         slot_lease.pin()  # The client cannot know which map entries and state machines rely on the session.
         if row.is_inherited:
-            group.joins.arrived(now_ms, pipeline, lease)
+            group.joins.on_slot_arrived(now_ms, pipeline, lease)
         else:
-            group.own.take_in(pipeline)
+            group.own.adopt_pipeline(pipeline)
         commands = group.commands_of(row.slot)
         for sequence, primitive, partition in row.calls:
             # A placeholder for the previous client's call, so that the group keeps that call's answer.
             call = _make_command(group, row, primitive, partition, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS)
-            call.sequence, call.sends, call.deferred, call.answered = sequence, 1, True, True
+            call.sequence, call.sends, call.deferred, call.is_answered = sequence, 1, True, True
             pipeline.deferred[sequence] = call
             withdrawal = commands.withdraw(call)
             if withdrawal is not None:
                 withdrawal.done = True
-        for primitive, partition, type_, op, args, left_ms in row.grants:
+        for primitive, partition, type_, op, args, remaining_ms in row.grants:
             if (key := (primitive, tuple(args))) in self._claimed:
-                end_ms = lease.confirmed_ms + left_ms if left_ms >= 0 else -1
-                self.adopted[key] = Adopted(type_, slot_lease, end_ms)
+                end_ms = lease.confirmed_ms + remaining_ms if remaining_ms >= 0 else -1
+                self.adopted[key] = AdoptedGrant(type_, slot_lease, end_ms)
             else:
                 commands.add(_make_command(group, row, primitive, partition, type_, op, pack(args)))
 
 
-def _fits(found: Found, shard_map: ShardMap) -> bool:
+def _matches_map(session_state: TakeoverResult, shard_map: ShardMap) -> bool:
     """Whether ``shard_map`` includes all slot moves that affect the registration in a TAKE_OVER answer. A
     slot that has just arrived in the group is ignored, since its previous group reports that move."""
-    is_own_known = all(row.is_inherited or row.epoch == shard_map.epoch(row.slot) for row in found.rows)
-    return is_own_known and found.map_version <= shard_map.version
+    epochs_match = all(
+        row.is_inherited or row.epoch == shard_map.epoch(row.slot) for row in session_state.rows
+    )
+    return epochs_match and session_state.map_version <= shard_map.version
 
 
 def _make_command(
     group: GroupSession,
-    row: FoundRow,
+    row: SessionSlotState,
     primitive: PrimitiveId,
     partition: int,
     type: int,

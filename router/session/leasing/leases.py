@@ -115,9 +115,9 @@ class LeaseClock:
         overdue, and otherwise ``connected``."""
         if not self.is_alive(now_ms):
             return LeaseState.LOST
-        return LeaseState.SUSPENDED if now_ms >= self.suspends_ms() else LeaseState.CONNECTED
+        return LeaseState.SUSPENDED if now_ms >= self.suspension_time_ms() else LeaseState.CONNECTED
 
-    def suspends_ms(self) -> int:
+    def suspension_time_ms(self) -> int:
         """Returns the time from which the lease counts as suspended (still valid, but overdue for
         confirmation), unless the group confirms it before."""
         return self.confirmed_ms + self._suspended_after_ms + 1

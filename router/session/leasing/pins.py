@@ -32,7 +32,7 @@ _MACHINE: Final = 37
 _LOCK_KEY: Final = 7
 
 
-def pins_lease(call: Call, answer: Answer) -> bool:
+def must_pin_lease(call: Call, answer: Answer) -> bool:
     """Whether the client must pin the slot's lease, now that the command ``call`` has this answer."""
     if answer.code == Code.SESSION_LOST:
         return False

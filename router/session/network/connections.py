@@ -19,7 +19,7 @@ from quorate.primitives.wire.limits import LARGE_BYTES, SHARED_FRAME_BYTES_MAX
 from quorate.router.session.calls import Call, Trace
 from quorate.router.session.network.routes import NodeLink, Routes, replica_nodes
 from quorate.router.session.settings import Random, SessionSettings
-from quorate.router.wire.connection import JOINS, TRACES, Seen, encode_hello
+from quorate.router.wire.connection import JOINS, TRACES, SeenState, encode_hello
 from quorate.router.wire.frames import (
     REQUEST_OVERHEAD_BYTES,
     FrameKind,
@@ -28,12 +28,12 @@ from quorate.router.wire.frames import (
     request_head,
 )
 
-TRACES_A_FRAME_MAX: Final = 64
+TRACES_PER_FRAME_MAX: Final = 64
 """The maximum number of trace contexts sent with one frame. The node does not trace the frame's other
 requests."""
 REFRESH_MS: Final = 30_000
 """The client asks for a newer shard map this often. Otherwise it might know only nodes that are gone."""
-FAR_MS: Final = 60_000
+TICK_INTERVAL_MAX_MS: Final = 60_000
 """The client checks its timers at least this often."""
 _WINDOWS_MAX: Final = 4
 """The hard limit on a connection's unanswered bytes, in windows. At this limit, no command may bypass a full
@@ -56,7 +56,7 @@ class RequestSource(Protocol):
 class Outgoing:
     """Collects the requests that leave on one connection at the next poll."""
 
-    __slots__ = ("_busy", "_connections", "_last_busy", "_link", "_parts", "_size", "_traces")
+    __slots__ = ("_busy_slots", "_connections", "_highest_busy_slot", "_link", "_parts", "_size", "_traces")
 
     def __init__(self, connections: Connections, link: NodeLink) -> None:
         self._connections: Final = connections
@@ -67,9 +67,9 @@ class Outgoing:
         self._size = 0
         self._traces: list[list[Any]] = []
         """The request id and the trace context of each traced call in the frame."""
-        self._busy: set[int] | None = None
+        self._busy_slots: set[int] | None = None
         """The slots that have commands in the window; None until the window is full."""
-        self._last_busy = -1
+        self._highest_busy_slot = -1
 
     @property
     def has_room(self) -> bool:
@@ -82,18 +82,20 @@ class Outgoing:
         large command must also be for a higher slot than all busy slots, which keeps the excess small. That
         avoids deadlock, because transaction attempts reserve slots in ascending order, except for the small
         shares of locks."""
-        busy, link = self._busy, self._link
-        if busy is None:
-            busy = self._busy = {one.slot for one in link.requests.values() if link.counts_command(one)}
-            self._last_busy = max(busy, default=-1)
+        busy_slots, link = self._busy_slots, self._link
+        if busy_slots is None:
+            busy_slots = self._busy_slots = {
+                one.slot for one in link.requests.values() if link.counts_command(one)
+            }
+            self._highest_busy_slot = max(busy_slots, default=-1)
         if link.inflight_bytes >= _WINDOWS_MAX * self._connections.settings.link_bytes_max:
             return False
-        return call.slot not in busy if call.size < LARGE_BYTES else call.slot > self._last_busy
+        return call.slot not in busy_slots if call.size < LARGE_BYTES else call.slot > self._highest_busy_slot
 
     def add(self, group: GroupId, call: Call, record: bytes) -> bool:
         """Queues ``record``, the encoded request of ``call``, for sending. Returns whether the connection is
         still below its limit of unanswered bytes."""
-        request = self._begin(group, record, 1)
+        request = self._add_record(group, record, 1)
         self._track(call, request, request)
         call.batch_size = 1
         return self.has_room
@@ -102,40 +104,43 @@ class Outgoing:
         """Queues ``record``, which encodes all of ``calls``, as one request. The calls get consecutive
         request ids, of which only the first is sent. Returns whether the connection is still below its limit
         of unanswered bytes."""
-        first = self._begin(group, record, len(calls))
-        for at, call in enumerate(calls):
-            self._track(call, first + at, first)
+        first_request = self._add_record(group, record, len(calls))
+        for index, call in enumerate(calls):
+            self._track(call, first_request + index, first_request)
         calls[0].batch_size = len(calls)
         return self.has_room
 
-    def _begin(self, group: GroupId, record: bytes, calls: int) -> int:
-        """Adds a record to the current frame, and reserves a request id for each of its ``calls`` calls.
+    def _add_record(self, group: GroupId, record: bytes, call_count: int) -> int:
+        """Adds a record to the current frame, and reserves a request id for each of its ``call_count`` calls.
         Returns the first id."""
         connections = self._connections
-        taken = len(record) + REQUEST_OVERHEAD_BYTES
-        if self._size + taken > SHARED_FRAME_BYTES_MAX or self._size > connections.settings.frame_bytes:
-            self.cut()
+        request_bytes = len(record) + REQUEST_OVERHEAD_BYTES
+        if (
+            self._size + request_bytes > SHARED_FRAME_BYTES_MAX
+            or self._size > connections.settings.frame_bytes
+        ):
+            self.flush_frame()
         request = connections.next_request
-        connections.next_request = request + calls
+        connections.next_request = request + call_count
         self._parts.append(request_head(request, group, record))
         self._parts.append(record)
-        self._size += taken
+        self._size += request_bytes
         return request
 
-    def _track(self, call: Call, request: int, first: int) -> None:
+    def _track(self, call: Call, request: int, first_request: int) -> None:
         self._link.track(call, request)
-        if self._busy is not None and self._link.counts_command(call):
-            self._busy.add(call.slot)
-            self._last_busy = max(self._last_busy, call.slot)
+        if self._busy_slots is not None and self._link.counts_command(call):
+            self._busy_slots.add(call.slot)
+            self._highest_busy_slot = max(self._highest_busy_slot, call.slot)
         if call.trace is not None:
-            self._announce(first, call.trace)
+            self._add_trace(first_request, call.trace)
 
-    def _announce(self, request: int, trace: Trace) -> None:
+    def _add_trace(self, request: int, trace: Trace) -> None:
         context = trace.sent(self._link.address)
-        if len(self._traces) < TRACES_A_FRAME_MAX and TRACES in self._link.protocol.negotiated.features:
+        if len(self._traces) < TRACES_PER_FRAME_MAX and TRACES in self._link.protocol.negotiated.features:
             self._traces.append([request, context])
 
-    def cut(self) -> None:
+    def flush_frame(self) -> None:
         """Finishes the current frame of requests, and queues it for sending."""
         if self._traces:  # The node needs the trace contexts before the requests.
             self._connections.send(self._link, encode_control(FrameKind.TRACES, self._traces))
@@ -150,13 +155,13 @@ class Connections:
     """All of a session's connections, and the I/O that the driver must do for them at the next poll."""
 
     __slots__ = (
-        "_close",
-        "_dial",
         "_map_asked",
         "_map_ms",
         "_name",
-        "_out",
         "_outgoing",
+        "_queued_frames",
+        "_to_close",
+        "_to_dial",
         "_token",
         "next_request",
         "routes",
@@ -181,10 +186,10 @@ class Connections:
         """When the core has to check its timers again."""
         self.settings: Final = settings
         self._name: Final = name
-        self._out: dict[int, list[bytes]] = {}
+        self._queued_frames: dict[int, list[bytes]] = {}
         self._outgoing: dict[int, Outgoing] = {}
-        self._close: list[int] = []
-        self._dial: list[tuple[int, str]] = []
+        self._to_close: list[int] = []
+        self._to_dial: list[tuple[int, str]] = []
         self.next_request = 1
         self._map_asked = False
         self._map_ms = 0
@@ -205,29 +210,29 @@ class Connections:
     def take(self) -> tuple[list[tuple[int, bytes]], list[int], list[tuple[int, str]]]:
         """Removes and returns the driver's pending work as three lists: (connection id, bytes) to send,
         connection ids to close, and (connection id, address) to dial."""
-        close, self._close = self._close, []
-        dial, self._dial = self._dial, []
+        close, self._to_close = self._to_close, []
+        dial, self._to_dial = self._to_dial, []
         return self.take_frames(), close, dial
 
     def take_frames(self) -> list[tuple[int, bytes]]:
         if self._outgoing:
             for outgoing in self._outgoing.values():
-                outgoing.cut()
+                outgoing.flush_frame()
             self._outgoing.clear()
-        out = self._out
-        if not out:
+        queued_frames = self._queued_frames
+        if not queued_frames:
             return []
         frames = [
             (connection, parts[0] if len(parts) == 1 else b"".join(parts))
-            for connection, parts in out.items()
+            for connection, parts in queued_frames.items()
         ]
-        out.clear()
+        queued_frames.clear()
         return frames
 
     # --- Sending ------------------------------------------------------------------------------------
 
     def send(self, link: NodeLink, frame: bytes) -> None:
-        self._out.setdefault(link.connection, []).append(link.protocol.sending(frame))
+        self._queued_frames.setdefault(link.connection, []).append(link.protocol.prepare_send(frame))
 
     def fill(self, now_ms: int, group: RequestSource, link: NodeLink) -> bool:
         """Queues the waiting requests of ``group`` for sending on ``link``. Returns False if the connection
@@ -242,11 +247,11 @@ class Connections:
         # The reply to a map request proves that the node has read the waiting calls, which frees their room
         # in the window.
         if link.unread_waits and not link.maps_due:
-            outgoing.cut()
+            outgoing.flush_frame()
             self.request_map(now_ms, link, if_newer=True)
         return False
 
-    def ask_map(self, now_ms: int, link: NodeLink) -> None:
+    def request_map_once(self, now_ms: int, link: NodeLink) -> None:
         """Requests the shard map, unless a request is already in flight."""
         if link.is_up and not self._map_asked:
             self._map_asked = True
@@ -258,14 +263,14 @@ class Connections:
         shard_map = self.routes.shard_map
         self.expect(now_ms, link)
         link.maps_due += 1
-        link.before_map = self.next_request - 1
+        link.last_request_before_map = self.next_request - 1
         version = shard_map.version if if_newer and shard_map is not None else 0
         items: list[Any] = [version] if version else []
         if JOINS in link.protocol.negotiated.features:
             items = [version, True]
         self.send(link, encode_control(FrameKind.MAP_REQUEST, items))
 
-    def map_came(self, now_ms: int) -> None:
+    def on_map_received(self, now_ms: int) -> None:
         """Records that a node has answered a request for the shard map, with or without a newer map."""
         self._map_asked = False
         self._map_ms = now_ms
@@ -273,7 +278,7 @@ class Connections:
     def _refresh_map(self, now_ms: int) -> None:
         if now_ms >= self._map_ms + REFRESH_MS:
             for link in self.routes.nodes.values():
-                if link.is_fit:
+                if link.is_healthy:
                     self._map_ms = now_ms
                     self.probe(now_ms, link)
                     break
@@ -283,7 +288,7 @@ class Connections:
 
     # --- Links --------------------------------------------------------------------------------------
 
-    def opened(self, now_ms: int, link: NodeLink, seen: Seen | None = None) -> None:
+    def on_opened(self, now_ms: int, link: NodeLink, seen: SeenState | None = None) -> None:
         """Sends the client's handshake (HELLO) on a connection that the driver has just opened. ``seen`` has
         the highest revisions that the client has seen, by which a node on a database detects lost writes.
         Raises ``PermissionDenied`` if the client's token must not be sent to that address."""
@@ -292,13 +297,13 @@ class Connections:
         self.send(link, encode_hello(self._name, token=token, seen=seen))
 
     def close(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
-        self._close.append(link.connection)
+        self._to_close.append(link.connection)
         self.drop(now_ms, link, error)
 
     def drop(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
         """Forgets a connection that was lost."""
-        self.routes.closed(now_ms, link, error)
-        self._out.pop(link.connection, None)
+        self.routes.on_closed(now_ms, link, error)
+        self._queued_frames.pop(link.connection, None)
         self._outgoing.pop(link.connection, None)
         self._map_asked = False
         self.wake_by(now_ms, now_ms)
@@ -314,12 +319,12 @@ class Connections:
         for node in replica_nodes(self.routes.shard_map, group):
             self.dial_node(now_ms, node)
 
-    def bypass(self, now_ms: int, busy: NodeLink | None) -> NodeLink | None:
-        """Returns a usable connection other than ``busy`` on which no large requests are being sent. If there
-        is none, dials one more node and returns None."""
+    def find_bypass(self, now_ms: int, busy_link: NodeLink | None) -> NodeLink | None:
+        """Returns a usable connection other than ``busy_link`` on which no large requests are being sent. If
+        there is none, dials one more node and returns None."""
         routes = self.routes
         for link in routes.nodes.values():
-            if link is not busy and link.is_fit and not link.uploads:
+            if link is not busy_link and link.is_healthy and not link.uploads:
                 return link
         if routes.shard_map is not None:
             for node in routes.shard_map.nodes:
@@ -331,24 +336,24 @@ class Connections:
         """Dials a node, unless it is connected, being dialed, or still in backoff."""
         link = self.routes.dial_node(now_ms, node)
         if link is not None:
-            self._dial.append((link.connection, link.address))
+            self._to_dial.append((link.connection, link.address))
 
     def probe(self, now_ms: int, link: NodeLink, *, is_new: bool = False) -> None:
         """Checks whether a node is alive by requesting its shard map, which it answers at once. The node
         sends the map only if it is newer than the client's. On a new connection (``is_new``) it always sends
         the map, since the map also names the leaders."""
-        if not link.probed:
+        if not link.is_probed:
             self.request_map(now_ms, link, if_newer=not is_new)
-            link.probed, link.probed_ms = True, now_ms
+            link.is_probed, link.probed_ms = True, now_ms
 
     def expect(self, now_ms: int, link: NodeLink) -> None:
         """Starts the timeout for a prompt reply on ``link``. Call it before sending a frame that is not a
         call but needs such a reply, for example a keepalive."""
         link.expect_reply(now_ms)
-        link.awaited = True
+        link.awaits_reply = True
         self.wake_by(now_ms, now_ms + self.settings.probe_ms)
 
-    def listen(self, now_ms: int, link: NodeLink, quiet_ms: int) -> None:
+    def probe_if_quiet(self, now_ms: int, link: NodeLink, quiet_ms: int) -> None:
         """Probes a connection on which nothing has arrived for ``quiet_ms``. This is for connections that owe
         no prompt answer, such as those with only watches, where silence alone does not show a failure."""
         if link.owes_answer:
@@ -362,14 +367,14 @@ class Connections:
         for link in self.routes.links.values():
             link.heard_ms = now_ms
 
-    def silenced(self, now_ms: int, link: NodeLink) -> None:
+    def on_silent(self, now_ms: int, link: NodeLink) -> None:
         """Stops routing requests to a node that has fallen silent, and asks another node for the shard
         map."""
-        self.routes.silenced(now_ms, link)
+        self.routes.on_link_silent(now_ms, link)
         self._map_asked = False
         for other in self.routes.nodes.values():
-            if other.is_fit:
-                self.ask_map(now_ms, other)
+            if other.is_healthy:
+                self.request_map_once(now_ms, other)
                 break
         self.wake_by(now_ms, now_ms)  # Connect to another node if there is no other.
 
@@ -378,27 +383,27 @@ class Connections:
         those whose nodes have just stopped answering, and those to close because their nodes have not
         answered for too long."""
         settings = self.settings
-        silent: list[NodeLink] = []
-        dead: list[NodeLink] = []
+        silent_links: list[NodeLink] = []
+        dead_links: list[NodeLink] = []
         for link in self.routes.links.values():
             if not link.is_up:
                 until_ms = link.heard_ms + settings.hello_timeout_ms
                 if now_ms >= until_ms:
-                    dead.append(link)
+                    dead_links.append(link)
                 else:
                     self.wake_by(now_ms, until_ms)
             elif link.owes_answer:
-                self._check_silence(now_ms, link, silent, dead)
+                self._check_silence(now_ms, link, silent_links, dead_links)
             elif link.streams or link.maps_due:
-                self.listen(now_ms, link, settings.quiet_ms)
+                self.probe_if_quiet(now_ms, link, settings.quiet_ms)
         if self.routes.nodes:
             self._refresh_map(now_ms)
         for link in self.routes.dial(now_ms):
-            self._dial.append((link.connection, link.address))
+            self._to_dial.append((link.connection, link.address))
         retry_ms = self.routes.retry_ms(now_ms)
         if retry_ms is not None:
             self.wake_by(now_ms, max(retry_ms, now_ms + 1))
-        return silent, dead
+        return silent_links, dead_links
 
     def _check_silence(
         self, now_ms: int, link: NodeLink, silent: list[NodeLink], dead: list[NodeLink]
@@ -409,7 +414,7 @@ class Connections:
         if now_ms < link.heard_ms + probe_ms:
             self.wake_by(now_ms, link.heard_ms + probe_ms)
             return
-        bulk_ms = link.bulk_ms()
+        bulk_ms = link.upload_allowance_ms()
         dead_ms = link.heard_ms + self.settings.silence_ms + bulk_ms
         if now_ms >= dead_ms:
             dead.append(link)

@@ -13,12 +13,12 @@ from quorate.primitives.errors import ClusterMismatch, Code, OutcomeUnknown, Una
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, Revision
 from quorate.primitives.wire.records import Answer
-from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, doubt_of, error_of
+from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, error_of, unknown_outcome_of
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.network.connections import Connections
 from quorate.router.session.network.routes import NodeLink
 from quorate.router.wire.connection import State
-from quorate.router.wire.frames import FrameKind, encode_control, malformed
+from quorate.router.wire.frames import FrameKind, encode_control, malformed_error
 
 _STATUS: Final = 0
 _ADMIN: Final = 1
@@ -26,7 +26,7 @@ _REACH: Final = 2
 _MAP: Final = 3
 """The kinds of requests to a node, stored in ``Call.type``: status, administration, connecting and the shard
 map."""
-_ONCE: Final = frozenset(("group-add", "group-split"))
+_NON_IDEMPOTENT_OPS: Final = frozenset(("group-add", "group-split"))
 """The admin operations that are not idempotent, and so are never sent twice."""
 REFUSED_MAX: Final = 20
 """After this many UNAVAILABLE answers in a row, the client asks all nodes in turn until one succeeds. Until
@@ -43,33 +43,33 @@ class NodeRequests:
     """The client's status and admin requests that are in progress."""
 
     __slots__ = (
-        "_asked",
         "_avoided",
         "_connections",
         "_dispatcher",
-        "_maps",
+        "_in_flight",
+        "_map_waits",
         "_must_dial",
-        "_next",
-        "_refused",
+        "_next_id",
+        "_unavailable_count",
         "_unsent",
     )
 
     def __init__(self, connections: Connections, dispatcher: Dispatcher) -> None:
         self._connections: Final = connections
         self._dispatcher: Final = dispatcher
-        self._asked: dict[int, tuple[Call, NodeLink]] = {}
-        self._maps: dict[Call, dict[NodeLink, int]] = {}
+        self._in_flight: dict[int, tuple[Call, NodeLink]] = {}
+        self._map_waits: dict[Call, dict[NodeLink, int]] = {}
         """For each call that waits for shard maps: how many more MAP frames each node must send until it has
         answered this call's request."""
         self._unsent: list[Call] = []
         self._avoided: NodeLink | None = None
         """The connection to the last node that repeatedly failed to reach a leader. Requests go to the next
         connected node instead."""
-        self._refused = 0
+        self._unavailable_count = 0
         """How many requests in a row were answered UNAVAILABLE, because the node could not reach a leader."""
         self._must_dial = False
         """Whether to connect to the other nodes, since the connected ones may be cut off from a majority."""
-        self._next = 1
+        self._next_id = 1
 
     def status(self, with_hashes: bool, *, token: Any = None) -> Call:
         """Starts requesting a node's status. The answer is a CBOR map. With ``with_hashes``, it includes
@@ -85,7 +85,9 @@ class NodeRequests:
             unpack(request)
         except ValueError:
             raise ValueError(f"an argument of {operation} is too large, or a number beyond 64 bits") from None
-        return self._begin(Call(CallKind.STATUS, _ADMIN, int(operation in _ONCE), request, b""), token)
+        return self._begin(
+            Call(CallKind.STATUS, _ADMIN, int(operation in _NON_IDEMPOTENT_OPS), request, b""), token
+        )
 
     def shard_map(self, *, everywhere: bool = False, token: Any = None) -> Call:
         """Starts asking one connected node for its shard map, or all of them with ``everywhere``. The call
@@ -108,7 +110,7 @@ class NodeRequests:
 
     # --- While no node is connected -----------------------------------------------------------------
 
-    def failed(self, connection: int, reason: str, *, is_refused: bool) -> None:
+    def on_connection_failed(self, connection: int, reason: str, *, is_refused: bool) -> None:
         """Records why a connection failed; call this before reporting it as disconnected. ``is_refused`` says
         that the failure was definite, like a refused connection or an unknown host name, and not a
         timeout."""
@@ -153,8 +155,8 @@ class NodeRequests:
     def tick(self, now_ms: int) -> None:
         """Probes quiet connections that have unanswered status or admin requests. If a probe gets no answer,
         the requests go to another node."""
-        for link in dict.fromkeys(link for _, link in self._asked.values()):
-            self._connections.listen(now_ms, link, self._connections.settings.probe_ms)
+        for link in dict.fromkeys(link for _, link in self._in_flight.values()):
+            self._connections.probe_if_quiet(now_ms, link, self._connections.settings.probe_ms)
 
     def send(self, now_ms: int) -> None:
         """Sends waiting requests if a node is connected."""
@@ -172,66 +174,66 @@ class NodeRequests:
                 self._dispatcher.context.finish(call, Answer(Code.OK, Revision(0), b""))
                 continue
             if call.type == _MAP:
-                due = self._maps[call] = {}
-                for asked in links if call.op else (link,):
-                    self._connections.request_map(now_ms, asked, if_newer=True)
-                    due[asked] = asked.maps_due
+                maps_due = self._map_waits[call] = {}
+                for asked_link in links if call.op else (link,):
+                    self._connections.request_map(now_ms, asked_link, if_newer=True)
+                    maps_due[asked_link] = asked_link.maps_due
                 continue
-            self._asked[self._next] = (call, link)
+            self._in_flight[self._next_id] = (call, link)
             if call.type == _STATUS:
-                frame = encode_control(FrameKind.STATUS_REQUEST, [self._next, bool(call.op)])
+                frame = encode_control(FrameKind.STATUS_REQUEST, [self._next_id, bool(call.op)])
             else:
-                frame = encode_control(FrameKind.ADMIN, [self._next, *unpack(call.args)])
+                frame = encode_control(FrameKind.ADMIN, [self._next_id, *unpack(call.args)])
                 call.sends += 1
             self._connections.expect(now_ms, link)
             self._connections.send(link, frame)
-            self._next += 1
+            self._next_id += 1
         self._unsent.clear()
 
-    def answered(self, kind: int, items: list[Any], blob: bytes) -> None:
+    def on_answer(self, kind: int, items: list[Any], blob: bytes) -> None:
         """Finishes a status or admin request with the node's reply, a frame of type ``kind``. ``items`` has
         the request's id and, for an admin request, a result code and an error text. ``blob`` is the encoded
         result."""
-        form = [int] if kind == FrameKind.STATUS else [int, int, str]
-        if [type(item) for item in items] != form:
-            raise malformed(kind, items)
-        asked = self._asked.pop(items[0], None)
-        if asked is None:
+        expected_types = [int] if kind == FrameKind.STATUS else [int, int, str]
+        if [type(item) for item in items] != expected_types:
+            raise malformed_error(kind, items)
+        request = self._in_flight.pop(items[0], None)
+        if request is None:
             return
-        (call, link), context = asked, self._dispatcher.context
+        (call, link), context = request, self._dispatcher.context
         if len(items) > 1 and items[1] == Code.UNAVAILABLE:
-            self._refused += 1
-            if self._refused >= REFUSED_MAX:
+            self._unavailable_count += 1
+            if self._unavailable_count >= REFUSED_MAX:
                 self._avoided = link
-            if not self._refused % REFUSED_MAX:
+            if not self._unavailable_count % REFUSED_MAX:
                 self._must_dial = True
         else:
-            self._refused = 0
+            self._unavailable_count = 0
         if len(items) == 1 or items[1] == Code.OK:
             context.finish(call, Answer(Code.OK, Revision(0), blob))
         else:
             answer = Answer(items[1], Revision(0), items[2].encode(errors="replace"))
             # An earlier copy of the request may have revoked the caller's own permission.
             is_in_doubt = call.sends > 1 and answer.code == Code.DENIED
-            context.finish(call, answer, doubt_of(answer) if is_in_doubt else error_of(answer))
+            context.finish(call, answer, unknown_outcome_of(answer) if is_in_doubt else error_of(answer))
 
-    def map_came(self, link: NodeLink) -> None:
+    def on_map_received(self, link: NodeLink) -> None:
         """Records that the node at ``link`` has answered a request for the shard map, and finishes the
         :meth:`shard_map` calls that waited only for this answer."""
         link.maps_due -= 1
-        for call, due in list(self._maps.items()):
-            if link in due:
-                due[link] -= 1
-                if not due[link]:
-                    del due[link]
-            if not due:
-                del self._maps[call]
+        for call, maps_due in list(self._map_waits.items()):
+            if link in maps_due:
+                maps_due[link] -= 1
+                if not maps_due[link]:
+                    del maps_due[link]
+            if not maps_due:
+                del self._map_waits[call]
                 self._dispatcher.context.finish(call, Answer(Code.OK, Revision(0), b""))
 
     def cancel(self, call: Call) -> None:
-        self._maps.pop(call, None)
+        self._map_waits.pop(call, None)
         self._unsent = [other for other in self._unsent if other is not call]
-        self._asked = {number: asked for number, asked in self._asked.items() if asked[0] is not call}
+        self._in_flight = {number: asked for number, asked in self._in_flight.items() if asked[0] is not call}
 
     def give_up(self, error: Exception) -> None:
         """Fails waiting requests, because no node will ever answer."""
@@ -239,46 +241,46 @@ class NodeRequests:
         for call in unsent:
             self._dispatcher.context.finish(call, None, error)
 
-    def dropped(self, link: NodeLink) -> None:
+    def on_link_dropped(self, link: NodeLink) -> None:
         """Queues the requests of a lost connection for another node."""
         if self.is_refused:
-            self._refuse()
+            self._fail_reach_calls()
         if self._avoided is link:
             self._avoided = None
-        self.silenced(link)
-        for number, (call, asked_link) in list(self._asked.items()):
+        self.on_link_silent(link)
+        for number, (call, asked_link) in list(self._in_flight.items()):
             if asked_link is link:
-                del self._asked[number]
+                del self._in_flight[number]
                 self._dispatcher.context.finish(call, None, OutcomeUnknown(_ANSWER_LOST))
 
-    def silenced(self, link: NodeLink) -> None:
+    def on_link_silent(self, link: NodeLink) -> None:
         """Queues the requests that were sent to a silent node for another node, except those that must not
         take effect twice."""
-        for call in [call for call, due in self._maps.items() if link in due]:
-            del self._maps[call]
+        for call in [call for call, due in self._map_waits.items() if link in due]:
+            del self._map_waits[call]
             self._unsent.append(call)
-        for number, (call, asked_link) in list(self._asked.items()):
+        for number, (call, asked_link) in list(self._in_flight.items()):
             if asked_link is link and not (call.type == _ADMIN and call.op):
-                del self._asked[number]
+                del self._in_flight[number]
                 self._unsent.append(call)
 
-    def _refuse(self) -> None:
+    def _fail_reach_calls(self) -> None:
         """Fails the calls that only wait for a connection, because every address has refused."""
         error: Unavailable | None = None
         for call in self._unsent:
             if call.type == _REACH:
-                error = error or Unavailable(unreachable(self.failures))
+                error = error or Unavailable(format_unreachable(self.failures))
                 self._dispatcher.context.finish(call, None, error)
         self._unsent = [call for call in self._unsent if not call.done]
 
 
-def unreachable(failures: Mapping[str, str]) -> str:
+def format_unreachable(failures: Mapping[str, str]) -> str:
     """Formats the message that no node can be reached, with the reason for each address."""
-    return f"no node can be reached: {listed(failures)}"
+    return f"no node can be reached: {format_failures(failures)}"
 
 
-def listed(failures: Mapping[str, str]) -> str:
+def format_failures(failures: Mapping[str, str]) -> str:
     """Formats addresses and reasons on one line, shortened if there are many."""
-    shown = [f"{address}: {reason}" for address, reason in failures.items()]
-    more = [f"and {len(shown) - _SHOWN_MAX} more"] if len(shown) > _SHOWN_MAX else []
-    return "; ".join(shown[:_SHOWN_MAX] + more)
+    entries = [f"{address}: {reason}" for address, reason in failures.items()]
+    more = [f"and {len(entries) - _SHOWN_MAX} more"] if len(entries) > _SHOWN_MAX else []
+    return "; ".join(entries[:_SHOWN_MAX] + more)

@@ -32,7 +32,7 @@ from quorate.router.session.settings import Backoff, Random, SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Connection, Role, State
 
-BULK_BYTES_A_MS: Final = 1000
+BULK_BYTES_PER_MS: Final = 1000
 """The upload rate that the client assumes for a first try when it cannot observe progress. Timeouts grow by
 the time that large requests take at this rate."""
 _DOUBLINGS_MAX: Final = 6
@@ -41,7 +41,7 @@ TAKEOVER_MS: Final = 4000
 """For this time after the loss of a cluster's only node, the client expects a standby at another address."""
 
 
-def weight(call: Call) -> int:
+def timeout_weight(call: Call) -> int:
     """Returns the size in bytes by which a large call extends timeouts: its real size, doubled for each
     resend up to a limit. Retries thus become rarer, and cannot keep a slow link saturated."""
     return call.size << min(max(call.sends - 1, 0), _DOUBLINGS_MAX)
@@ -59,8 +59,7 @@ class NodeLink:
 
     __slots__ = (
         "address",
-        "awaited",
-        "before_map",
+        "awaits_reply",
         "connection",
         "delivered_bytes",
         "download_ms",
@@ -69,15 +68,16 @@ class NodeLink:
         "inflight_bytes",
         "is_denied",
         "is_foreign",
+        "is_probed",
         "is_refused",
         "is_silent",
         "is_up",
+        "last_request_before_map",
         "leaving",
         "maps_due",
         "node_id",
-        "probed",
         "probed_ms",
-        "prompt",
+        "prompt_count",
         "protocol",
         "reason",
         "requests",
@@ -108,10 +108,10 @@ class NodeLink:
         self.heard_ms = now_ms
         """The time from which the node's silence is measured: when it last sent something, or when it next
         began to owe an answer."""
-        self.awaited = False
+        self.awaits_reply = False
         """Whether the node owes a prompt reply to a frame other than a call, such as a keepalive. Any
         received data resets it."""
-        self.probed = False
+        self.is_probed = False
         """Whether a liveness probe was sent since the node last sent anything."""
         self.probed_ms = 0
         """When the last probe was sent."""
@@ -126,17 +126,17 @@ class NodeLink:
         self.unread_waits: Final[dict[int, int]] = {}
         """By request id: the size of each wait for a grant that the node may not have read yet."""
         self.uploads: Final[deque[tuple[int, int]]] = deque()
-        """The id and :func:`weight` of each large request that the node may not have read yet. These requests
-        delay probes and keepalives, even if their calls have since gone to another node."""
+        """The id and :func:`timeout_weight` of each large request that the node may not have read yet. These
+        requests delay probes and keepalives, even if their calls have since gone to another node."""
         self.delivered_bytes = 0
         """The bytes that the node's host had acknowledged when an upload last made progress."""
         self.download_ms = 0
         """The time spent receiving large frames since the last tick. Other answers were delayed by that
         time."""
-        self.before_map = 0
+        self.last_request_before_map = 0
         """The id of the last request sent before the latest MAP_REQUEST. Once that map arrives, the node has
         read all requests up to this id."""
-        self.prompt = 0
+        self.prompt_count = 0
         """How many of ``requests`` the node should answer promptly, unlike a wait for a lock."""
         self.maps_due = 0
         """The number of shard map requests that the node has not answered yet. It answers them in order."""
@@ -147,10 +147,10 @@ class NodeLink:
 
     @property
     def owes_answer(self) -> bool:
-        return self.prompt > 0 or self.awaited or self.probed
+        return self.prompt_count > 0 or self.awaits_reply or self.is_probed
 
     @property
-    def is_fit(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether new requests may go to this node: it has neither announced its shutdown nor stopped
         answering."""
         return not self.leaving and not self.is_silent
@@ -158,28 +158,28 @@ class NodeLink:
     def expect_reply(self, now_ms: int) -> None:
         """Starts timing how long the node takes to respond, unless it already owes an answer. Call it before
         sending a request that the node should answer promptly."""
-        if not self.prompt and not self.probed and not self.awaited:
+        if not self.prompt_count and not self.is_probed and not self.awaits_reply:
             self.heard_ms = now_ms
 
-    def bulk_ms(self) -> int:
+    def upload_allowance_ms(self) -> int:
         """How much longer the node may be silent because large requests are on their way to it."""
-        return sum([size for _, size in self.uploads]) // BULK_BYTES_A_MS
+        return sum([size for _, size in self.uploads]) // BULK_BYTES_PER_MS
 
     @property
     def is_downloading(self) -> bool:
         """Whether a large frame has begun to arrive."""
         return self.protocol.buffered_bytes >= LARGE_BYTES
 
-    def has_read(self, request: int) -> None:
+    def mark_read_up_to(self, request: int) -> None:
         """Records that the node has read all requests up to this id, so that they no longer count as uploads
         in progress."""
         while self.uploads and self.uploads[0][0] <= request:
             self.uploads.popleft()
 
-    def map_came(self) -> None:
+    def on_map_received(self) -> None:
         """Records that the node has answered the latest MAP_REQUEST, and so has read all earlier requests."""
-        self.has_read(self.before_map)
-        for request in [one for one in self.unread_waits if one <= self.before_map]:
+        self.mark_read_up_to(self.last_request_before_map)
+        for request in [one for one in self.unread_waits if one <= self.last_request_before_map]:
             self.inflight_bytes -= self.unread_waits.pop(request)
 
     def counts_command(self, call: Call) -> bool:
@@ -194,13 +194,13 @@ class NodeLink:
         call.request = request
         self.requests[request] = call
         self.inflight_bytes += call.size
-        self.prompt += not call.deferred
+        self.prompt_count += not call.deferred
         if call.deferred and call.may_await_grant:
             self.unread_waits[request] = call.size
         if call.size >= LARGE_BYTES:
-            self.uploads.append((request, weight(call)))
+            self.uploads.append((request, timeout_weight(call)))
 
-    def answered(self, request: int) -> Call | None:
+    def untrack(self, request: int) -> Call | None:
         """Stops tracking the request with the id ``request``, and returns its call; None if no call waits for
         that request any more."""
         call = self.requests.get(request)  # Compiled code calls pop() through Python.
@@ -208,12 +208,12 @@ class NodeLink:
             del self.requests[request]
             is_wait = call.deferred and call.may_await_grant
             self.inflight_bytes -= self.unread_waits.pop(request, 0) if is_wait else call.size
-            self.prompt -= not call.deferred
+            self.prompt_count -= not call.deferred
             call.link = None
         return call
 
 
-def _state_of(link: NodeLink) -> str:
+def _describe_state(link: NodeLink) -> str:
     """Returns a phrase for error messages that says why a connection is not usable: what it still waits for,
     or why it failed."""
     if link.reason:
@@ -227,7 +227,7 @@ def _state_of(link: NodeLink) -> str:
     return "the connection was lost"
 
 
-def _reason_of(error: QuorateError, address: str) -> str:
+def _format_reason(error: QuorateError, address: str) -> str:
     """Returns the text of ``error``, to be shown next to ``address``. If the text begins with that address,
     the word "it" replaces the address."""
     text = str(error)
@@ -274,7 +274,7 @@ class Routes:
         "_dialed_ms",
         "_endpoints",
         "_lost_ms",
-        "_next",
+        "_next_connection",
         "_random",
         "_seeds",
         "_settings",
@@ -290,7 +290,7 @@ class Routes:
         self._settings: Final = settings
         self._random: Final = random
         self._endpoints: dict[str, _Endpoint] = {}
-        self._next = 1
+        self._next_connection = 1
         self._dialed_ms: int | None = None
         self._lost_ms: int | None = None
         """When the client last lost a node."""
@@ -366,17 +366,17 @@ class Routes:
             return {}
         return {
             endpoint.address: endpoint.reason
-            or (_state_of(endpoint.link) if endpoint.link else "not tried yet")
+            or (_describe_state(endpoint.link) if endpoint.link else "not tried yet")
             for endpoint in self._endpoints.values()
         }
 
     @property
-    def is_of_one_node(self) -> bool:
+    def is_single_node(self) -> bool:
         """Whether the cluster has a single node, as a cluster that stores its data in a database does. That
         node may come back at another address."""
         return self.shard_map is not None and len(self.shard_map.nodes) == 1
 
-    def denial_by_all(self, nodes: Sequence[NodeId]) -> str:
+    def find_denial_by_all(self, nodes: Sequence[NodeId]) -> str:
         """If all ``nodes`` have denied this client access and none is being dialed again, returns the last
         node's reason. Otherwise returns an empty string."""
         shard_map, denial = self.shard_map, ""
@@ -398,26 +398,26 @@ class Routes:
     # --- Links --------------------------------------------------------------------------------------
 
     @property
-    def _is_served(self) -> bool:
+    def _has_healthy_node(self) -> bool:
         """Whether a node is connected that has neither announced its shutdown nor stopped answering."""
-        return any(link.is_fit for link in self.nodes.values())
+        return any(link.is_healthy for link in self.nodes.values())
 
     def dial(self, now_ms: int) -> Iterator[NodeLink]:
         """Yields the connection to open now, if any. The client tries one address after the other until it
         has a node that is neither stopping nor silent."""
-        if self._is_served:
+        if self._has_healthy_node:
             return
         if self._dialed_ms is not None and now_ms < self._dialed_ms + self._settings.dial_stagger_ms:
             return
-        due = [
+        due_endpoints = [
             candidate
             for candidate in self._endpoints.values()
             if candidate.link is None and candidate.retry_ms <= now_ms
         ]
-        if due:
-            fewest = min(endpoint.backoff.tries for endpoint in due)
-            best = [endpoint for endpoint in due if endpoint.backoff.tries == fewest]
-            yield self._open(best[self._random.randrange(0, len(best))], now_ms)
+        if due_endpoints:
+            fewest_tries = min(endpoint.backoff.tries for endpoint in due_endpoints)
+            candidates = [endpoint for endpoint in due_endpoints if endpoint.backoff.tries == fewest_tries]
+            yield self._open(candidates[self._random.randrange(0, len(candidates))], now_ms)
 
     def dial_node(self, now_ms: int, node: NodeId) -> NodeLink | None:
         """Returns the connection to open to ``node``. None if one exists, or if the address is still in
@@ -432,11 +432,13 @@ class Routes:
 
     def _open(self, endpoint: _Endpoint, now_ms: int) -> NodeLink:
         self._dialed_ms = now_ms
-        link = endpoint.link = self.links[self._next] = NodeLink(self._next, endpoint.address, now_ms)
-        self._next += 1
+        link = endpoint.link = self.links[self._next_connection] = NodeLink(
+            self._next_connection, endpoint.address, now_ms
+        )
+        self._next_connection += 1
         return link
 
-    def welcomed(self, link: NodeLink, node: NodeId) -> bool:
+    def on_welcome(self, link: NodeLink, node: NodeId) -> bool:
         """Records that ``node`` has accepted the client's handshake on ``link``. Returns False if the client
         already has another connection to that node, so that ``link`` can be closed."""
         endpoint = self._endpoints[link.address]
@@ -452,7 +454,7 @@ class Routes:
         self.nodes[node] = link
         return True
 
-    def closed(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
+    def on_closed(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
         """Records that a connection was lost or could not be opened, and schedules the next try of its
         address. ``error`` is set if the failure is permanent, as with an incompatible protocol."""
         self.links.pop(link.connection, None)
@@ -460,19 +462,19 @@ class Routes:
             del self.nodes[link.node_id]
             self._note_node_lost(now_ms)
         link.is_up = False
-        since_ms = 1 << 60 if self._lost_ms is None else now_ms - self._lost_ms
-        self.awaits_standby = self.is_of_one_node and since_ms < TAKEOVER_MS and len(self._endpoints) > 1
+        since_loss_ms = 1 << 60 if self._lost_ms is None else now_ms - self._lost_ms
+        self.awaits_standby = self.is_single_node and since_loss_ms < TAKEOVER_MS and len(self._endpoints) > 1
         endpoint = self._endpoints[link.address]
         if endpoint.link is link:
             endpoint.link = None
             endpoint.error = error
-            endpoint.reason = _state_of(link) if error is None else _reason_of(error, link.address)
+            endpoint.reason = _describe_state(link) if error is None else _format_reason(error, link.address)
             endpoint.is_denied, endpoint.is_foreign = link.is_denied, link.is_foreign
             endpoint.is_refused = link.is_refused or error is not None
             wait_ms = endpoint.backoff.next_ms()
             # While its leases last, the client must notice soon that an outage is over.
-            is_urgent = since_ms < self._settings.timeout_ms and not error and not self._is_served
-            is_quick = is_urgent and self.is_of_one_node
+            is_urgent = since_loss_ms < self._settings.timeout_ms and not error and not self._has_healthy_node
+            is_quick = is_urgent and self.is_single_node
             longest_ms = QUICK_DIAL_MS if is_quick else self._settings.keepalive_urgent_ms
             if is_urgent and wait_ms > longest_ms:
                 wait_ms = self._random.randrange(longest_ms // 2, longest_ms + 1)
@@ -484,14 +486,14 @@ class Routes:
         """Records the loss of a node. If it was the cluster's only node, redials all addresses now, since a
         standby may take over at once."""
         self._lost_ms = now_ms
-        if self.is_of_one_node:
+        if self.is_single_node:
             for endpoint in self._endpoints.values():
                 endpoint.retry_ms = min(endpoint.retry_ms, now_ms)
 
     def retry_ms(self, now_ms: int) -> int | None:
         """Returns the earliest time at which :meth:`dial` may open a connection; None if there is nothing to
         dial."""
-        if self._is_served:
+        if self._has_healthy_node:
             return None
         next_ms = min(
             (endpoint.retry_ms for endpoint in self._endpoints.values() if endpoint.link is None),
@@ -499,20 +501,22 @@ class Routes:
         )
         if next_ms is None:
             return None
-        staggered = 0 if self._dialed_ms is None else self._dialed_ms + self._settings.dial_stagger_ms
-        return max(next_ms, staggered, now_ms)
+        staggered_ms = 0 if self._dialed_ms is None else self._dialed_ms + self._settings.dial_stagger_ms
+        return max(next_ms, staggered_ms, now_ms)
 
     # --- Routes -------------------------------------------------------------------------------------
 
-    def learn(self, shard_map: ShardMap) -> None:
+    def adopt_map(self, shard_map: ShardMap) -> None:
         """Adopts a shard map. From a map that is older than the client's, only the leaders are taken. From
         now on the client may dial every node in the adopted map, because the addresses that the user gave may
         disappear for good."""
         if self.shard_map is None or shard_map.version >= self.shard_map.version:
             self.shard_map = shard_map
-            present = {self._endpoint(node.client_address).address for node in shard_map.nodes.values()}
-            present.update(self._seeds)
-            for address in [address for address in self._endpoints if address not in present]:
+            current_addresses = {
+                self._endpoint(node.client_address).address for node in shard_map.nodes.values()
+            }
+            current_addresses.update(self._seeds)
+            for address in [address for address in self._endpoints if address not in current_addresses]:
                 if self._endpoints[address].link is None:  # Its node has left the cluster.
                     del self._endpoints[address]
         self.leaders.update(shard_map.leaders)
@@ -524,7 +528,7 @@ class Routes:
         self.leaders.clear()
         self._avoided.clear()
 
-    def silenced(self, now_ms: int, link: NodeLink) -> None:
+    def on_link_silent(self, now_ms: int, link: NodeLink) -> None:
         """Forgets that a silent node leads any group. Other nodes will report the leader, or elect a new
         one."""
         self._note_node_lost(now_ms)
@@ -543,22 +547,22 @@ class Routes:
     def _is_avoided(self, now_ms: int, group: GroupId, link: NodeLink) -> bool:
         return bool(self._avoided) and self._avoided.get((group, link.connection), 0) > now_ms
 
-    def pick(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
-        """Chooses the connection for a group. It prefers the leader's connection, then ``present``, then a
-        node with a replica, then any node. Returns None if no connected node answers. The choice is stable,
+    def pick(self, now_ms: int, group: GroupId, current_link: NodeLink | None) -> NodeLink | None:
+        """Chooses the connection for a group. It prefers the leader's connection, then ``current_link``, then
+        a node with a replica, then any node. Returns None if no connected node answers. The choice is stable,
         because a change makes the client send all unanswered calls again."""
         leader = self.leaders.get(group)
         if leader is not None:
             link = self.nodes.get(leader)
-            if link is not None and link.is_fit and not self._is_avoided(now_ms, group, link):
+            if link is not None and link.is_healthy and not self._is_avoided(now_ms, group, link):
                 return link
-        usable = present is not None and present.is_up and present.is_fit
-        if present is not None and usable and not self._is_avoided(now_ms, group, present):
-            return present
-        return self._any(now_ms, group, present)
+        usable = current_link is not None and current_link.is_up and current_link.is_healthy
+        if current_link is not None and usable and not self._is_avoided(now_ms, group, current_link):
+            return current_link
+        return self._pick_fallback(now_ms, group, current_link)
 
-    def _any(self, now_ms: int, group: GroupId, present: NodeLink | None) -> NodeLink | None:
-        """Chooses a connection for a group when neither its leader's connection nor ``present`` is a
+    def _pick_fallback(self, now_ms: int, group: GroupId, current_link: NodeLink | None) -> NodeLink | None:
+        """Chooses a connection for a group when neither its leader's connection nor ``current_link`` is a
         good choice; None if no connected node answers.
 
         It prefers nodes that have not recently failed to serve the group, and then nodes with a replica.
@@ -566,7 +570,7 @@ class Routes:
         failure. Then comes the node whose failure is the oldest.
         """
         members, leader = replica_nodes(self.shard_map, group), self.leaders.get(group)
-        best: list[NodeLink] = []
+        best_links: list[NodeLink] = []
         best_rank = (True, True, True, 1 << 64)
         for node, link in self.nodes.items():
             if link.is_silent:
@@ -576,12 +580,12 @@ class Routes:
                 until_ms = 0
             rank = (link.leaving or until_ms > 0, node not in members, node != leader, until_ms)
             if rank < best_rank:
-                best, best_rank = [link], rank
+                best_links, best_rank = [link], rank
             elif rank == best_rank:
-                best.append(link)
-        if present is not None and present in best:
-            return present
-        return best[self._random.randrange(0, len(best))] if best else None
+                best_links.append(link)
+        if current_link is not None and current_link in best_links:
+            return current_link
+        return best_links[self._random.randrange(0, len(best_links))] if best_links else None
 
     def node_to_dial(self, group: GroupId) -> NodeId | None:
         """Returns the node to connect to for a better route to the group: its leader or, if that is unknown,

@@ -18,21 +18,22 @@ from quorate.router.session.network.connections import Connections
 from quorate.router.session.network.routes import NodeLink
 from quorate.router.session.watching.streams import SessionWatch, StreamsByGroup, WatchStream
 
-LEADER_MS: Final = 20
+MOVE_TO_LEADER_MS: Final = 20
 """A stream that delays an answer for this long moves to the leader's node if that is connected, since the
 leader sends events before answers."""
 LAG_MS: Final = 200
 """A stream that delays an answer for this long moves to the node that answered."""
-FULL_MS: Final = 1000
+FULL_BUFFER_MS: Final = 1000
 """The client ends a watch whose full buffer has delayed an answer for this long."""
-WAIT_MS: Final = 10_000
+HOLD_MAX_MS: Final = 10_000
 """The client ends a watch that has delayed an answer for this long. The time of an outage does not count."""
-MOVE_MS: Final = 1000
+MOVE_INTERVAL_MS: Final = 1000
 """The minimum time between two moves of a watch stream to another node."""
 
 
 class Held(NamedTuple):
     """An answer that is held back until the client's watches have received the events up to its revision."""
+
     call: Call
     request: int
     """The id of the request that was answered. The answer is dropped if the call has been sent again
@@ -54,7 +55,7 @@ class StreamOwner(Protocol):
         """Requests a watched partition's events from the node at ``link``, instead of the node that sent them
         so far."""
 
-    def hurry(self, now_ms: int, stream: WatchStream) -> None:
+    def request_watermarks(self, now_ms: int, stream: WatchStream) -> None:
         """Asks the stream's node for prompt watermarks, unless that was done recently."""
 
     def fail(self, now_ms: int, watch: SessionWatch, error: QuorateError) -> None:
@@ -85,8 +86,8 @@ class HeldAnswers:
         self._held.setdefault(group, []).append(Held(call, call.request, answer, link, now_ms))
         for stream in self._owner.streams.get(group, ()):
             if stream.complete_revision < answer.revision:
-                self._owner.hurry(now_ms, stream)
-        self._connections.wake_by(now_ms, now_ms + LEADER_MS)
+                self._owner.request_watermarks(now_ms, stream)
+        self._connections.wake_by(now_ms, now_ms + MOVE_TO_LEADER_MS)
         return True
 
     def _complete_revision(self, group: GroupId) -> int:
@@ -101,15 +102,17 @@ class HeldAnswers:
     def release(self, now_ms: int, group: GroupId) -> None:
         """Releases the group's answers that were held back for watch events, if no watch still lacks these
         events. Call it when a watch stream advances or ends."""
-        held = self._held.get(group)
-        if held is None:
+        held_answers = self._held.get(group)
+        if held_answers is None:
             return
         complete_revision = self._complete_revision(group)
-        waiting = [delayed for delayed in held if delayed.answer.revision > complete_revision]
-        if len(waiting) < len(held):
-            self.released += (delayed for delayed in held if delayed.answer.revision <= complete_revision)
-            if waiting:
-                self._held[group] = waiting
+        still_held = [delayed for delayed in held_answers if delayed.answer.revision > complete_revision]
+        if len(still_held) < len(held_answers):
+            self.released += (
+                delayed for delayed in held_answers if delayed.answer.revision <= complete_revision
+            )
+            if still_held:
+                self._held[group] = still_held
             else:
                 del self._held[group]
 
@@ -130,21 +133,21 @@ class HeldAnswers:
         to calls for too long."""
         for group in list(self._held):
             self.release(now_ms, group)  # An event also proves that all earlier events have arrived.
-            held = self._held.get(group)
-            if held is None:
+            held_answers = self._held.get(group)
+            if held_answers is None:
                 continue
-            if now_ms - held[0].since_ms >= WAIT_MS // 4 and self._is_cut_off(held[0]):
+            if now_ms - held_answers[0].since_ms >= HOLD_MAX_MS // 4 and self._is_cut_off(held_answers[0]):
                 # Restart the timeouts: an outage does not count.
-                held[:] = [one._replace(since_ms=now_ms) for one in held]
-            first = held[0]
-            waited_ms = now_ms - first.since_ms
-            self._connections.wake_by(now_ms, max(first.since_ms, now_ms) + LEADER_MS)
-            if waited_ms < LEADER_MS:
+                held_answers[:] = [one._replace(since_ms=now_ms) for one in held_answers]
+            oldest = held_answers[0]
+            waited_ms = now_ms - oldest.since_ms
+            self._connections.wake_by(now_ms, max(oldest.since_ms, now_ms) + MOVE_TO_LEADER_MS)
+            if waited_ms < MOVE_TO_LEADER_MS:
                 continue
             for stream in list(self._owner.streams.get(group, ())):
-                if stream.delays_answers and stream.complete_revision < first.answer.revision:
-                    self._owner.hurry(now_ms, stream)
-                    self._resolve_delay(now_ms, stream, first, waited_ms)
+                if stream.delays_answers and stream.complete_revision < oldest.answer.revision:
+                    self._owner.request_watermarks(now_ms, stream)
+                    self._resolve_delay(now_ms, stream, oldest, waited_ms)
 
     def _is_cut_off(self, held: Held) -> bool:
         """Whether the client can reach neither the node that sent the held answer nor the node of the group's
@@ -156,9 +159,9 @@ class HeldAnswers:
             for node, link in routes.nodes.items()
         )
 
-    def _resolve_delay(self, now_ms: int, stream: WatchStream, first: Held, waited_ms: int) -> None:
+    def _resolve_delay(self, now_ms: int, stream: WatchStream, oldest: Held, waited_ms: int) -> None:
         if stream.is_served and stream.is_full:
-            if waited_ms >= FULL_MS:
+            if waited_ms >= FULL_BUFFER_MS:
                 self._owner.fail(
                     now_ms,
                     stream.watch,
@@ -168,26 +171,26 @@ class HeldAnswers:
                         " use a larger buffer, and resume from the position"
                     ),
                 )
-        elif waited_ms >= WAIT_MS:
+        elif waited_ms >= HOLD_MAX_MS:
             text = "no reachable replica has the events that an answer depends on; resume from the position"
             self._owner.fail(now_ms, stream.watch, Unavailable(text))
-        elif stream.is_served and now_ms >= stream.moved_ms + MOVE_MS:
-            link = self._link_ahead(stream, first, waited_ms)
+        elif stream.is_served and now_ms >= stream.moved_ms + MOVE_INTERVAL_MS:
+            link = self._pick_fresher_link(stream, oldest, waited_ms)
             if link is not None:
                 stream.moved_ms = now_ms
                 self._owner.ask(now_ms, stream, link)
 
-    def _link_ahead(self, stream: WatchStream, first: Held, waited_ms: int) -> NodeLink | None:
-        """Returns a connection to which a lagging watch stream should move, or None. The answer ``first`` has
-        waited ``waited_ms`` for the stream's events.
+    def _pick_fresher_link(self, stream: WatchStream, oldest: Held, waited_ms: int) -> NodeLink | None:
+        """Returns a connection to which a lagging watch stream should move, or None. The answer ``oldest``
+        has waited ``waited_ms`` for the stream's events.
 
         The first choice is the leader's node, which has applied the answer's revision. After ``LAG_MS``, the
         second choice is the node that answered, which may only have forwarded the call.
         """
         routes = self._connections.routes
-        leader = routes.leaders.get(GroupId(first.call.group))
+        leader = routes.leaders.get(GroupId(oldest.call.group))
         link = None if leader is None else routes.nodes.get(leader)
-        for candidate, after_ms in ((link, 0), (first.link, LAG_MS)):
+        for candidate, after_ms in ((link, 0), (oldest.link, LAG_MS)):
             if (
                 candidate is not None
                 and candidate.is_up

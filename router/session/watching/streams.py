@@ -10,7 +10,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import GroupId, PrimitiveId, SlotId
-from quorate.primitives.wire.position import Position, mark_of
+from quorate.primitives.wire.position import Position, make_watermark
 from quorate.router.session.delivery.groups import GroupSession
 from quorate.router.session.network.routes import NodeLink
 from quorate.router.wire.watchframes import WatchFlag, WireEvent
@@ -25,20 +25,19 @@ class WatchStream:
 
     __slots__ = (
         "asked_ms",
-        "buffered",
+        "buffered_bytes",
         "buffered_event",
         "complete_revision",
-        "covered",
         "credit",
         "credit_due",
         "delays_answers",
-        "hurried_ms",
         "id",
+        "is_caught_up",
         "is_complete",
         "link",
         "moved_ms",
         "partition",
-        "pending",
+        "pending_count",
         "retry_ms",
         "session",
         "slot",
@@ -46,6 +45,7 @@ class WatchStream:
         "taken_event",
         "tries",
         "watch",
+        "watermarks_asked_ms",
         "window",
     )
 
@@ -67,7 +67,7 @@ class WatchStream:
         self.delays_answers = False
         """Whether the client holds back answers to calls until this stream has the events up to their
         revisions. A stream that starts at a position has to catch up first."""
-        self.covered = False
+        self.is_caught_up = False
         """Whether the stream has caught up, so that the node's progress reports for the whole group apply to
         it."""
         self.is_complete = False
@@ -75,9 +75,9 @@ class WatchStream:
         answers then no longer wait for this stream."""
         self.staged: Final[list[tuple[WireEvent, int]]] = []
         """Events that wait for the rest of their revision, with their sizes."""
-        self.pending = 0
+        self.pending_count = 0
         """The number of events that are buffered and not yet taken by the user."""
-        self.buffered = 0
+        self.buffered_bytes = 0
         """The size in bytes of the events that are buffered and not yet taken by the user."""
         self.window: Final = window
         """How many bytes of events the node may send ahead."""
@@ -93,7 +93,7 @@ class WatchStream:
         """When the client sent the WATCH request that is still unanswered; None if there is none."""
         self.retry_ms = 0
         """The client does not ask any node to serve the stream before this time."""
-        self.hurried_ms = 0
+        self.watermarks_asked_ms = 0
         """When the client last asked the stream's node for prompt watermarks."""
         self.moved_ms = 0
         """When the stream last moved because it lagged."""
@@ -111,28 +111,28 @@ class WatchStream:
         program consumes events."""
         return self.credit <= 0
 
-    def served_from(self, revision: int) -> None:
+    def on_served(self, revision: int) -> None:
         """Records that a node has agreed to serve the stream, and will send all events after ``revision``."""
-        self.slot_came()
+        self.on_slot_arrived()
         self.asked_ms = None
         if self.buffered_event is None:
             # A follower may lag. The watch must not begin before what the client has already seen.
-            seen = 0 if self.session is None else self.session.seen_in(self.slot)
-            self.complete_revision = max(revision, seen)
-            self.buffered_event = self.taken_event = mark_of(self.complete_revision)
+            seen_revision = 0 if self.session is None else self.session.seen_revision_for(self.slot)
+            self.complete_revision = max(revision, seen_revision)
+            self.buffered_event = self.taken_event = make_watermark(self.complete_revision)
             self.delays_answers = True
 
-    def slot_left(self) -> None:
+    def on_slot_left(self) -> None:
         """Records that the watched partition's slot has left its group.
 
         The client normally delays a group's answers until its watches have the events up to each answer's
         revision. If this stream had caught up, it has all events that the old group will send, so answers
         stop waiting for it.
         """
-        if self.covered and self.delays_answers:
+        if self.is_caught_up and self.delays_answers:
             self.delays_answers, self.is_complete = False, True
 
-    def slot_came(self) -> None:
+    def on_slot_arrived(self) -> None:
         """Records that a group serves the watched partition's slot, as after a move, and resets the stream's
         backoff. If the client had stopped delaying answers for this stream's events during the move, it
         delays them again, so that a call's result never comes before its watch events."""
@@ -144,25 +144,29 @@ class WatchStream:
         """Counts a received watch event of ``size`` bytes as buffered. Returns False instead if the event is
         a duplicate, which the caller must drop."""
         self.credit -= size
-        place = mark_of(event.revision, event.number)
-        if place <= (self.buffered_event or 0):
+        mark = make_watermark(event.revision, event.number)
+        if mark <= (self.buffered_event or 0):
             self.credit_due += size
             return False
-        self.buffered_event = place
-        self.pending += 1
-        self.buffered += size
+        self.buffered_event = mark
+        self.pending_count += 1
+        self.buffered_bytes += size
         self.complete_revision = max(self.complete_revision, event.revision - 1)
         return True
 
-    def reach(self, revision: int) -> None:
+    def advance_to(self, revision: int) -> None:
         """Records a node's report that it has sent all of this stream's events up to ``revision``."""
         self.complete_revision = max(self.complete_revision, revision)
-        self.buffered_event = max(self.buffered_event or 0, mark_of(revision))
+        self.buffered_event = max(self.buffered_event or 0, make_watermark(revision))
 
     def position(self) -> int:
         """Returns the point up to which the program has consumed all of this partition's events: a revision
-        and an event's index within that revision, packed into one integer by ``mark_of``."""
-        return self.taken_event if self.pending else max(self.taken_event, mark_of(self.complete_revision))
+        and an event's index within that revision, packed into one integer by ``make_watermark``."""
+        return (
+            self.taken_event
+            if self.pending_count
+            else max(self.taken_event, make_watermark(self.complete_revision))
+        )
 
 
 class SessionWatch:
@@ -172,11 +176,11 @@ class SessionWatch:
         "_buffer",
         "after",
         "cluster",
+        "deleted_primitive",
         "error",
         "existed",
         "flags",
         "follows_name",
-        "gone",
         "has_news",
         "is_live",
         "is_over",
@@ -187,7 +191,7 @@ class SessionWatch:
         "progress",
         "progress_ms",
         "ref",
-        "reported",
+        "reported_marks",
         "resolving",
         "retry_ms",
         "streams",
@@ -234,7 +238,7 @@ class SessionWatch:
         self.follows_name = False
         """Whether a deletion shows as ``cleared`` events, and the watch continues with the name's next
         primitive."""
-        self.gone: PrimitiveId | None = None
+        self.deleted_primitive: PrimitiveId | None = None
         """The id of the watched name's deleted primitive. Lookups that return it are ignored, since the
         catalog keeps it until the deletion is complete."""
         self.resolving = False
@@ -243,7 +247,7 @@ class SessionWatch:
         self.lookups_failed = 0
         self.has_news = False
         """Whether the next poll tells the driver about this watch."""
-        self.reported: tuple[int, ...] | None = None
+        self.reported_marks: tuple[int, ...] | None = None
         """The position of the last progress report."""
         self.progress_ms = 0
         """The earliest time for the next progress report."""
@@ -282,15 +286,15 @@ class SessionWatch:
             # The watch was live before the primitive existed, so it has caught up.
             stream.delays_answers = self.is_live and self.after is None
             self.streams.append(stream)
-        self.reported = (0,) * partitions if self.after is None else self.after.marks
+        self.reported_marks = (0,) * partitions if self.after is None else self.after.marks
 
-    def begin_anew(self) -> None:
+    def reset_after_deletion(self) -> None:
         """Buffers a ``cleared`` event for each watched partition of the deleted primitive, and resets the
         watch to wait for the next primitive of that name."""
         for stream in self.streams:
             self._buffer.append((None, StreamEvent(stream.partition, 0, 0, EventKind.CLEARED), 0))
         self.streams.clear()
-        self.gone, self.primitive = self.primitive, None
+        self.deleted_primitive, self.primitive = self.primitive, None
         self.lookups_failed = 0
 
     def buffer(self, stream: WatchStream, event: WireEvent, size: int) -> None:
@@ -308,15 +312,15 @@ class SessionWatch:
             return None
         stream, event, size = item = self._buffer.popleft()
         if stream is not None:
-            stream.pending -= 1
-            stream.buffered -= size
-            stream.taken_event = mark_of(event.revision, event.number)
+            stream.pending_count -= 1
+            stream.buffered_bytes -= size
+            stream.taken_event = make_watermark(event.revision, event.number)
             stream.credit_due += size
             session = stream.session
             if session is not None and session.seen < event.revision:
                 session.seen = event.revision
-            if session is not None and session.seen_of_all < event.revision:
-                session.saw_beyond(stream.slot, event.revision)
+            if session is not None and session.safe_revision < event.revision:
+                session.record_slot_revision(stream.slot, event.revision)
         return item
 
     def report_progress(self, now_ms: int, every_ms: int) -> bool:
@@ -326,12 +330,12 @@ class SessionWatch:
         try again later."""
         if self._buffer or not self.streams or not self.is_live:
             return True
-        taken = self.taken_events()
-        if taken == self.reported:
+        taken_marks = self.taken_events()
+        if taken_marks == self.reported_marks:
             return True
         if now_ms < self.progress_ms:
             return False
-        self.reported = taken
+        self.reported_marks = taken_marks
         self.progress_ms = now_ms + every_ms
         self._buffer.append((None, _PROGRESS, 0))
         return True
@@ -339,10 +343,10 @@ class SessionWatch:
     def taken_events(self) -> tuple[int, ...]:
         """Returns, for each partition, the point up to which the program has consumed all events; see
         :meth:`WatchStream.position`."""
-        taken = list(self.reported or ())
+        taken_marks = list(self.reported_marks or ())
         for stream in self.streams:
-            taken[stream.partition] = stream.position()
-        return tuple(taken)
+            taken_marks[stream.partition] = stream.position()
+        return tuple(taken_marks)
 
     @property
     def position(self) -> Position | None:

@@ -47,7 +47,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import GroupId, NodeId, Revision
-from quorate.primitives.wire.position import WHOLE, Position, revision_of
+from quorate.primitives.wire.position import ALL_EVENTS, Position, revision_of
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind, error_of
 from quorate.router.session.dispatcher import Dispatcher
@@ -72,10 +72,11 @@ from quorate.router.wire.watchframes import (
 
 PROGRESS_MS: Final = 1000
 """A watch reports progress at most this often."""
-ASK_FIRST_MS: Final = 100
-ASK_MAX_MS: Final = 1000
-"""A watch looks up a missing name again after a wait that doubles from ``ASK_FIRST_MS`` to ``ASK_MAX_MS``."""
-ANSWER_MS: Final = 1500
+LOOKUP_RETRY_FIRST_MS: Final = 100
+LOOKUP_RETRY_MAX_MS: Final = 1000
+"""A watch looks up a missing name again after a wait that doubles from ``LOOKUP_RETRY_FIRST_MS`` to
+``LOOKUP_RETRY_MAX_MS``."""
+WATCH_TIMEOUT_MS: Final = 1500
 """The client gives up on a node that has not answered a WATCH for this long."""
 RETRY_FIRST_MS: Final = 20
 RETRY_MAX_MS: Final = 1000
@@ -93,9 +94,9 @@ class Watches:
         "_connections",
         "_credit_due",
         "_dispatcher",
-        "_due",
         "_idle",
-        "_next",
+        "_next_stream_id",
+        "_progress_due",
         "_watches",
         "held_answers",
         "streams",
@@ -117,11 +118,11 @@ class Watches:
         """The streams that the client has not yet asked any node to serve."""
         self._credit_due: dict[WatchStream, None] = {}
         """The streams for which the next poll sends more flow-control credit to the node."""
-        self._due: dict[SessionWatch, None] = {}
+        self._progress_due: dict[SessionWatch, None] = {}
         """The watches whose progress report is postponed, because the previous report was less than
         ``PROGRESS_MS`` ago."""
         self._avoided: dict[tuple[GroupId, NodeId], int] = {}
-        self._next = 1
+        self._next_stream_id = 1
 
     @property
     def has_work(self) -> bool:
@@ -182,7 +183,7 @@ class Watches:
 
     def _drop(self, now_ms: int, watch: SessionWatch) -> None:
         self._watches.pop(watch, None)
-        self._due.pop(watch, None)
+        self._progress_due.pop(watch, None)
         for stream in watch.streams:
             self._unwatch(stream)
             self._idle.pop(stream, None)
@@ -198,16 +199,16 @@ class Watches:
             self.wake(watch)
             self._drop(now_ms, watch)
 
-    def _was_deleted(self, now_ms: int, watch: SessionWatch) -> None:
+    def _on_deleted(self, now_ms: int, watch: SessionWatch) -> None:
         """Handles the deletion of the watched primitive. The watch fails with ``Deleted``, unless it was set
         to outlive deletions (``follows_name``). Such a watch continues with the next primitive of that name,
         and the client still delivers its events before the answers of the calls that caused them."""
         if not watch.follows_name:
-            self.fail(now_ms, watch, _deleted())
+            self.fail(now_ms, watch, _deleted_error())
             return
         self._drop(now_ms, watch)
         self._watches[watch] = None
-        watch.begin_anew()
+        watch.reset_after_deletion()
         self.wake(watch)
         if not watch.resolving:
             self._resolve_later(now_ms, watch)
@@ -224,7 +225,7 @@ class Watches:
 
     # --- Names --------------------------------------------------------------------------------------
 
-    def found(self, now_ms: int) -> None:
+    def on_names_found(self, now_ms: int) -> None:
         """Starts the watches that were waiting for their primitive to be created, if another call has just
         found or created it. They start before that call is sent, so that the client can deliver the call's
         events before its answer."""
@@ -249,7 +250,7 @@ class Watches:
         if watch.follows_name:
             watch.ref.primitive = watch.ref.spread = None
         try:
-            call = self._dispatcher.make(CallKind.RESOLVE, watch.ref, 0, [])
+            call = self._dispatcher.new_call(CallKind.RESOLVE, watch.ref, 0, [])
         except Overloaded:
             self._resolve_later(now_ms, watch)
             return
@@ -258,11 +259,11 @@ class Watches:
 
     def _resolve_later(self, now_ms: int, watch: SessionWatch) -> None:
         watch.resolving = False
-        watch.retry_ms = now_ms + doubled_ms(ASK_FIRST_MS, watch.lookups_failed, ASK_MAX_MS)
+        watch.retry_ms = now_ms + doubled_ms(LOOKUP_RETRY_FIRST_MS, watch.lookups_failed, LOOKUP_RETRY_MAX_MS)
         watch.lookups_failed += 1
         self._connections.wake_by(now_ms, watch.retry_ms)
 
-    def resolved(self, now_ms: int, call: Call) -> None:
+    def on_resolved(self, now_ms: int, call: Call) -> None:
         watch: SessionWatch = call.owner
         if watch.is_ended:
             return
@@ -271,43 +272,51 @@ class Watches:
         if call.error is not None:
             error = call.error
             self.fail(now_ms, watch, error if isinstance(error, QuorateError) else QuorateError(str(error)))
-        elif call.answer is None or primitive is None or primitive == watch.gone or shard_map is None:
-            self._not_found(now_ms, watch)
+        elif (
+            call.answer is None
+            or primitive is None
+            or primitive == watch.deleted_primitive
+            or shard_map is None
+        ):
+            self._on_not_found(now_ms, watch)
         elif watch.primitive is None:
-            self._begin(now_ms, watch, shard_map)
+            self._create_streams(now_ms, watch, shard_map)
         elif watch.primitive != primitive:  # The name was deleted and created again.
-            self._was_deleted(now_ms, watch)
+            self._on_deleted(now_ms, watch)
             if watch.follows_name:
                 watch.retry_ms = None
-                self._begin(now_ms, watch, shard_map)
+                self._create_streams(now_ms, watch, shard_map)
 
-    def _not_found(self, now_ms: int, watch: SessionWatch) -> None:
+    def _on_not_found(self, now_ms: int, watch: SessionWatch) -> None:
         if watch.primitive is not None or watch.after is not None:
-            self._was_deleted(now_ms, watch)
+            self._on_deleted(now_ms, watch)
             return
         if not watch.is_live:  # From now on the watch misses no change, not even the primitive's creation.
             watch.is_live = True
             self.wake(watch)
         self._resolve_later(now_ms, watch)
 
-    def _begin(self, now_ms: int, watch: SessionWatch, shard_map: ShardMap) -> None:
+    def _create_streams(self, now_ms: int, watch: SessionWatch, shard_map: ShardMap) -> None:
         primitive, spread = watch.ref.primitive, watch.ref.spread
         if primitive is None or spread is None:
             return
-        count = max(1, spread)
+        partition_count = max(1, spread)
         if watch.after is not None:
             try:
-                watch.after.check(shard_map.cluster_id, primitive, count)
+                watch.after.check(shard_map.cluster_id, primitive, partition_count)
             except BadPosition as error:
                 self.fail(now_ms, watch, error)
                 return
-        partitions: Iterable[int] = range(count)
+        partitions: Iterable[int] = range(partition_count)
         if watch.is_keyed and spread:
             partitions = [partition_of_key(shard_map.salt, watch.key, spread)]
-        salt, own = shard_map.salt, primitive.slot
-        slots = {at: slot_of_partition(salt, primitive, at) if spread else own for at in partitions}
+        salt, name_slot = shard_map.salt, primitive.slot
+        slots = {
+            partition: slot_of_partition(salt, primitive, partition) if spread else name_slot
+            for partition in partitions
+        }
         watch.existed = not watch.is_live
-        watch.begin(shard_map.cluster_id, primitive, count, slots)
+        watch.begin(shard_map.cluster_id, primitive, partition_count, slots)
         for stream in watch.streams:
             self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
             self._idle[stream] = None
@@ -343,7 +352,7 @@ class Watches:
         routes = self._connections.routes
         if not self._connections.settings.is_in_node:
             return None
-        denial = routes.denial_by_all(replica_nodes(routes.shard_map, group))
+        denial = routes.find_denial_by_all(replica_nodes(routes.shard_map, group))
         return (
             None
             if not denial
@@ -359,23 +368,23 @@ class Watches:
         node with a replica. Dials such nodes and returns None if none is connected and answering."""
         routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
-        leader, best, best_rank = routes.leaders.get(group), None, 4
-        missing = []
+        leader, best_link, best_rank = routes.leaders.get(group), None, 4
+        unconnected_nodes = []
         for node in replica_nodes(self._dispatcher.context.shard_map, group):
             link = routes.nodes.get(node)
             if link is None:
-                missing.append(node)
+                unconnected_nodes.append(node)
                 continue
             if link.is_silent:
                 continue
-            avoided = link.leaving or link.has_no_room or self._avoided.get((group, node), 0) > now_ms
-            rank = 2 * avoided + (node != leader)
+            is_avoided = link.leaving or link.has_no_room or self._avoided.get((group, node), 0) > now_ms
+            rank = 2 * is_avoided + (node != leader)
             if rank < best_rank:
-                best, best_rank = link, rank
-        if best is None or best.has_no_room:
-            for node in missing:
+                best_link, best_rank = link, rank
+        if best_link is None or best_link.has_no_room:
+            for node in unconnected_nodes:
                 self._connections.dial_node(now_ms, node)
-        return best
+        return best_link
 
     def ask(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
         """Asks the node at ``link`` to send a watched partition's events, starting after the last event that
@@ -385,18 +394,20 @@ class Watches:
         if session is None or watch.primitive is None:
             return
         self._idle.pop(stream, None)
-        stream.id = self._next  # A new id, so that late frames of the previous request are ignored.
-        self._next += 1
+        stream.id = self._next_stream_id  # A new id, so that late frames of the previous request are ignored.
+        self._next_stream_id += 1
         self._by_id[stream.id] = stream
         stream.link = link
         link.streams += 1
         stream.asked_ms = now_ms
         self._asking[stream] = None
-        stream.covered = False
-        stream.credit = max(stream.window - stream.buffered, 0)
+        stream.is_caught_up = False
+        stream.credit = max(stream.window - stream.buffered_bytes, 0)
         stream.credit_due = 0
-        last = stream.buffered_event
-        after, number = (FROM_NOW, WHOLE) if last is None else (revision_of(last), last & WHOLE)
+        last_mark = stream.buffered_event
+        after, number = (
+            (FROM_NOW, ALL_EVENTS) if last_mark is None else (revision_of(last_mark), last_mark & ALL_EVENTS)
+        )
         request = WatchRequest(
             stream.id,
             session.group,
@@ -413,15 +424,15 @@ class Watches:
             number=number,
         )
         self._connections.send(link, encode_watch(request))
-        self._connections.wake_by(now_ms, now_ms + ANSWER_MS)
+        self._connections.wake_by(now_ms, now_ms + WATCH_TIMEOUT_MS)
 
-    def hurry(self, now_ms: int, stream: WatchStream) -> None:
+    def request_watermarks(self, now_ms: int, stream: WatchStream) -> None:
         """Makes sure that a stream's node sends watermarks promptly, because an answer waits for them."""
-        if stream.link is not None and now_ms >= stream.hurried_ms + PROMPT_MS // 2:
-            self._ask_marks(now_ms, stream, stream.link)
+        if stream.link is not None and now_ms >= stream.watermarks_asked_ms + PROMPT_MS // 2:
+            self._send_watermark_request(now_ms, stream, stream.link)
 
-    def _ask_marks(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
-        stream.hurried_ms = now_ms
+    def _send_watermark_request(self, now_ms: int, stream: WatchStream, link: NodeLink) -> None:
+        stream.watermarks_asked_ms = now_ms
         self._connections.send(link, encode_control(FrameKind.CREDIT, [stream.id, 0]))
 
     def _unwatch(self, stream: WatchStream) -> None:
@@ -431,9 +442,9 @@ class Watches:
         if link is not None:
             if link.is_up:
                 self._connections.send(link, encode_control(FrameKind.UNWATCH, [stream.id]))
-            self._forget(stream, link)
+            self._detach(stream, link)
 
-    def _forget(self, stream: WatchStream, link: NodeLink) -> None:
+    def _detach(self, stream: WatchStream, link: NodeLink) -> None:
         del self._by_id[stream.id]
         self._credit_due.pop(stream, None)
         if stream not in self._asking:
@@ -441,7 +452,7 @@ class Watches:
         self._asking.pop(stream, None)
         link.streams -= 1
         stream.link = stream.asked_ms = None
-        stream.covered = False
+        stream.is_caught_up = False
         self._idle[stream] = None
 
     def _send_credit(self, stream: WatchStream) -> None:
@@ -459,13 +470,13 @@ class Watches:
     # --- Received frames ----------------------------------------------------------------------------
 
     def on_watching(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
-        number, _, revision = decode_watching(payload)
-        stream = self._stream(link, number)
+        stream_id, _, revision = decode_watching(payload)
+        stream = self._find_stream(link, stream_id)
         if stream is None:
             return
-        stream.served_from(revision)
+        stream.on_served(revision)
         # This shows the node that this client requests watermarks whenever it needs them.
-        self._ask_marks(now_ms, stream, link)
+        self._send_watermark_request(now_ms, stream, link)
         self._asking.pop(stream, None)
         watch = stream.watch
         if watch.is_live:
@@ -474,18 +485,18 @@ class Watches:
             watch.is_live = True
             self.wake(watch)
 
-    def _stream(self, link: NodeLink, number: int) -> WatchStream | None:
-        stream = self._by_id.get(number)
+    def _find_stream(self, link: NodeLink, stream_id: int) -> WatchStream | None:
+        stream = self._by_id.get(stream_id)
         return stream if stream is not None and stream.link is link else None
 
     def on_events(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
-        for number, event, size in decode_events(payload):
-            stream = self._stream(link, number)
+        for stream_id, event, size in decode_events(payload):
+            stream = self._find_stream(link, stream_id)
             if stream is None:
                 continue
             watch = stream.watch
             if event.kind == EventKind.DELETED:
-                self._was_deleted(now_ms, watch)
+                self._on_deleted(now_ms, watch)
                 if watch.follows_name and not watch.resolving:  # The next primitive may exist already.
                     self._resolve(now_ms, watch)
             elif not stream.accept(event, size):
@@ -515,21 +526,21 @@ class Watches:
     def on_watermarks(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
         """Handles a MARKS frame, in which a node reports up to which revision it has sent all events of a
         watch stream or a group. Releases the answers that waited for these events."""
-        for group, revision, number, covered in decode_watermarks(payload):
-            if number is not None:
-                stream = self._stream(link, number)
+        for group, revision, stream_id, is_caught_up in decode_watermarks(payload):
+            if stream_id is not None:
+                stream = self._find_stream(link, stream_id)
                 if stream is not None:
-                    stream.covered = covered
-                    stream.delays_answers = stream.delays_answers or covered
-                    self._reached(now_ms, stream, revision)
+                    stream.is_caught_up = is_caught_up
+                    stream.delays_answers = stream.delays_answers or is_caught_up
+                    self._on_watermark(now_ms, stream, revision)
             else:
                 for stream in self.streams.get(GroupId(group), ()):
-                    if stream.link is link and stream.covered:
-                        self._reached(now_ms, stream, revision)
+                    if stream.link is link and stream.is_caught_up:
+                        self._on_watermark(now_ms, stream, revision)
             self.held_answers.release(now_ms, GroupId(group))
 
-    def _reached(self, now_ms: int, stream: WatchStream, revision: int) -> None:
-        stream.reach(revision)
+    def _on_watermark(self, now_ms: int, stream: WatchStream, revision: int) -> None:
+        stream.advance_to(revision)
         if stream.staged:
             self._unstage(stream)
         watch = stream.watch
@@ -538,32 +549,34 @@ class Watches:
 
     def _report_progress(self, now_ms: int, watch: SessionWatch) -> None:
         if not watch.report_progress(now_ms, PROGRESS_MS):
-            self._due[watch] = None
+            self._progress_due[watch] = None
             self._connections.wake_by(now_ms, watch.progress_ms)
         elif not watch.is_empty:
             self.wake(watch)
 
     def on_ended(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
-        number, code, text = decode_watch_ended(payload)
-        stream = self._stream(link, number)
+        stream_id, code, text = decode_watch_ended(payload)
+        stream = self._find_stream(link, stream_id)
         if stream is None or stream.session is None:
             return
         watch, group = stream.watch, stream.session.group
         if code == Code.WRONG_SLOT:
-            stream.slot_left()
+            stream.on_slot_left()
             self._unstage(stream)
-        self._forget(stream, link)
+        self._detach(stream, link)
         link.has_no_room = link.has_no_room or code == Code.OVERLOADED
         self._retry_later(now_ms, stream)
         if code == Code.WRONG_SLOT:
             self.held_answers.release(now_ms, group)
-            self._connections.ask_map(now_ms, link)
+            self._connections.request_map_once(now_ms, link)
         elif code == Code.UNKNOWN_PRIMITIVE:
             self._resolve_again(now_ms, watch)
         elif code == Code.UNAVAILABLE or (code == Code.OVERLOADED and stream.tries < OVERLOADED_MAX):
             if link.node_id is not None and code == Code.UNAVAILABLE:
                 self._avoid(now_ms, group, link.node_id)
-                self._connections.ask_map(now_ms, link)  # All replicas that this client knows may have moved.
+                self._connections.request_map_once(
+                    now_ms, link
+                )  # All replicas that this client knows may have moved.
         elif code == Code.COMPACTED:
             self.fail(now_ms, watch, Compacted(text or "the position is no longer in the history"))
         else:
@@ -594,25 +607,25 @@ class Watches:
 
     # --- Connections, slots and time ----------------------------------------------------------------
 
-    def dropped(self, link: NodeLink) -> None:
+    def on_link_dropped(self, link: NodeLink) -> None:
         """Detaches the watch streams of a lost connection, so that the next poll requests them from other
         nodes."""
         if link.streams:
             for stream in [stream for stream in self._by_id.values() if stream.link is link]:
-                self._forget(stream, link)
+                self._detach(stream, link)
 
-    def silenced(self, link: NodeLink) -> None:
+    def on_link_silent(self, link: NodeLink) -> None:
         """Detaches the watch streams of a node that has stopped answering, so that the next poll requests
         them from other nodes."""
         for stream in [stream for stream in self._by_id.values() if stream.link is link]:
             self._unwatch(stream)
 
-    def moved(self, shard_map: ShardMap, slots: frozenset[int]) -> None:
+    def on_slots_moved(self, shard_map: ShardMap, slots: frozenset[int]) -> None:
         """Reassigns the watch streams of the moved ``slots`` to the groups that now own these slots."""
         for streams in list(self.streams.values()):
             for stream in [stream for stream in streams if stream.slot in slots]:
                 self._unwatch(stream)
-                stream.slot_came()
+                stream.on_slot_arrived()
                 self.streams.put(self._dispatcher.group(shard_map.group(stream.slot)), stream)
 
     def reset_timeouts(self, now_ms: int) -> None:
@@ -626,23 +639,23 @@ class Watches:
                     self._resolve(now_ms, watch)
                 else:
                     self._connections.wake_by(now_ms, watch.retry_ms)
-        due, self._due = self._due, {}
-        for watch in due:
+        due_watches, self._progress_due = self._progress_due, {}
+        for watch in due_watches:
             self._report_progress(now_ms, watch)
         for stream in list(self._asking):
             link, asked_ms = stream.link, stream.asked_ms
             if link is None or asked_ms is None or stream.session is None:
                 continue
-            if now_ms >= asked_ms + ANSWER_MS:
+            if now_ms >= asked_ms + WATCH_TIMEOUT_MS:
                 if link.node_id is not None:
                     self._avoid(now_ms, stream.session.group, link.node_id)
                 self._unwatch(stream)
             else:
-                self._connections.wake_by(now_ms, asked_ms + ANSWER_MS)
+                self._connections.wake_by(now_ms, asked_ms + WATCH_TIMEOUT_MS)
         for stream in self._idle:
             self._connections.wake_by(now_ms, max(stream.retry_ms, now_ms + RETRY_FIRST_MS))
         self.held_answers.tick(now_ms)
 
 
-def _deleted() -> Deleted:
+def _deleted_error() -> Deleted:
     return Deleted("the primitive was deleted: watch its name anew to wait for its next creation")

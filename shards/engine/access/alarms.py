@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.host.transactions import has_steps, steps_of
+from quorate.primitives.host.transactions import decode_steps, has_steps
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE
 from quorate.primitives.wire.records import (
@@ -26,7 +26,7 @@ from quorate.shards.engine.access.audit import Audit, Caller, Outcome
 
 ETCD: Final[int] = EtcdMachine.TYPE
 ALARM: Final[int] = Op.ALARM
-_IN_A_CALL: Final = bytes((ETCD, ALARM))
+_ALARM_MARKER: Final = bytes((ETCD, ALARM))
 """Every ALARM call contains these bytes, so a transaction without them need not be decoded."""
 _OUTCOMES: Final[dict[int, str]] = {
     Code.OK: Outcome.DONE,
@@ -45,23 +45,23 @@ class AlarmChange(NamedTuple):
     args: list[Any]
 
 
-def is_for_alarms(record: bytes) -> bool:
+def is_alarm_change(record: bytes) -> bool:
     """Whether a client's request changes an etcd alarm. Most other requests are ruled out without
     decoding."""
     if len(record) <= OPERATION_AT:
         return False
     type_, op = record[TYPE_AT], record[OPERATION_AT]
     if has_steps(type_, op):
-        return _IN_A_CALL in record and bool(_changes(record))
-    return type_ == ETCD and op == ALARM and bool(_changes(record))
+        return _ALARM_MARKER in record and bool(_decode_changes(record))
+    return type_ == ETCD and op == ALARM and bool(_decode_changes(record))
 
 
-def alarm_changes(record: bytes) -> list[AlarmChange]:
+def find_alarm_changes(record: bytes) -> list[AlarmChange]:
     """Returns the commands in a client's encoded request that raise or disarm an etcd alarm."""
-    return _changes(record) if is_for_alarms(record) else []
+    return _decode_changes(record) if is_alarm_change(record) else []
 
 
-def _changes(record: bytes) -> list[AlarmChange]:
+def _decode_changes(record: bytes) -> list[AlarmChange]:
     try:
         if record[0] == Kind.BATCH and record[TYPE_AT] == ETCD:
             batch = decode_batch(record)
@@ -73,7 +73,7 @@ def _changes(record: bytes) -> list[AlarmChange]:
             return [AlarmChange(command.primitive.to_bytes(), command.args)]
         return [
             AlarmChange(primitive_of(command, part).to_bytes(), part.args)
-            for part in steps_of(command.op, command.body)
+            for part in decode_steps(command.op, command.body)
             if part.type == ETCD and part.op == ALARM and part.kind != PartKind.QUERY
         ]
     except BadRecord:

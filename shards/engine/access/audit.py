@@ -81,7 +81,7 @@ class NoAudit:
         """Does nothing."""
 
 
-def note_quota(audit: Audit, caller: Caller, text: str) -> None:
+def audit_quota_refusal(audit: Audit, caller: Caller, text: str) -> None:
     """Records that a quota has refused a call. ``text`` names the namespace and the limit."""
     audit.note(caller, "quota", "", Outcome.REFUSED, text)
 
@@ -98,7 +98,7 @@ def outcome_of(code: int) -> str:
 
 # --- What administrators' requests are about ----------------------------------------------------------------
 
-TARGETS: Final[dict[str, str]] = {
+TARGET_FORMATS: Final[dict[str, str]] = {
     "upgrade": "level {0}",
     "pause": "paused: {0}",
     "rebalance": "slots",
@@ -135,17 +135,17 @@ that is missing here shows none of its arguments, so that no secret gets into th
 _NOT_GIVEN: Final = ["?"] * 6
 
 
-def target_of(operation: str, arguments: list[Any], node_name: Callable[[int], str]) -> str:
+def format_target(operation: str, arguments: list[Any], node_name: Callable[[int], str]) -> str:
     """Formats the arguments of an admin request for the audit log. Accepts invalid arguments, too."""
-    form = TARGETS.get(operation)
-    if form is None:
+    template = TARGET_FORMATS.get(operation)
+    if template is None:
         return ""
-    shown = [_format(argument) for argument in arguments]
+    texts = [_format(argument) for argument in arguments]
     names = [node_name(argument) if type(argument) is int else "?" for argument in arguments[:2]]
     node0, node1 = [*names, "?", "?"][:2]
-    rest = _format(" ".join(shown[1:]))
+    rest = _format(" ".join(texts[1:]))
     grant = _format_scope(*[*arguments, *_NOT_GIVEN][2:6]) if operation == "role-set" else ""
-    return form.format(*shown, *_NOT_GIVEN, node0=node0, node1=node1, rest=rest, grant=grant)
+    return template.format(*texts, *_NOT_GIVEN, node0=node0, node1=node1, rest=rest, grant=grant)
 
 
 def _format_scope(namespace: Any, type_: Any, name: Any, is_prefix: Any) -> str:

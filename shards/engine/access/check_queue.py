@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 RUNNING_MAX: Final = 1024
-RUNNING_A_GROUP_MAX: Final = 32
+RUNNING_PER_GROUP_MAX: Final = 32
 """The maximum number of checks that a node has started and not finished: in total, and for one group."""
 
 Start = Callable[[], object]
@@ -31,35 +31,35 @@ class CheckQueue:
 
     def add(self, group: int, user: str, start: Start, *, is_urgent: bool) -> None:
         """Queues a check. An urgent check goes before the user's other checks for that group."""
-        queued = self._queued.setdefault(group, {}).setdefault(user, deque())
+        user_queue = self._queued.setdefault(group, {}).setdefault(user, deque())
         if is_urgent:
-            queued.appendleft(start)
+            user_queue.appendleft(start)
         else:
-            queued.append(start)
+            user_queue.append(start)
 
     def start(self, count: int) -> None:
-        """Starts up to ``count`` checks. Each must call :meth:`finished` once, even if it fails."""
-        turns = deque(self._queued)
-        while turns and count and self._running_total < RUNNING_MAX:
-            group = turns.popleft()
-            running = self._running.get(group, 0)
-            if running >= RUNNING_A_GROUP_MAX:
+        """Starts up to ``count`` checks. Each must call :meth:`on_finished` once, even if it fails."""
+        group_turns = deque(self._queued)
+        while group_turns and count and self._running_total < RUNNING_MAX:
+            group = group_turns.popleft()
+            running_count = self._running.get(group, 0)
+            if running_count >= RUNNING_PER_GROUP_MAX:
                 continue
             users = self._queued.pop(group)
             user = next(iter(users))
-            queued = users.pop(user)
-            start = queued.popleft()
-            if queued:
-                users[user] = queued
+            user_queue = users.pop(user)
+            start = user_queue.popleft()
+            if user_queue:
+                users[user] = user_queue
             if users:
                 self._queued[group] = users
-                turns.append(group)
-            self._running[group] = running + 1
+                group_turns.append(group)
+            self._running[group] = running_count + 1
             self._running_total += 1
             count -= 1
             start()
 
-    def finished(self, group: int) -> None:
+    def on_finished(self, group: int) -> None:
         """Records that a running check of ``group`` has finished, so that another check may start."""
         self._running[group] -= 1
         self._running_total -= 1

@@ -25,7 +25,7 @@ class Clients:
         """The identity of a connection's client."""
         return self.callers.get(connection, UNKNOWN_CALLER)
 
-    def closed(self, connection: int) -> None:
+    def on_closed(self, connection: int) -> None:
         """Forgets the client of a connection that has closed."""
         self.callers.pop(connection, None)
         self.sessions.pop(connection, None)

@@ -39,15 +39,15 @@ from quorate.shards.engine.access.decisions import (
 )
 from quorate.shards.engine.access.guard import Guard, Subject
 from quorate.shards.engine.access.holds import Ask, HoldChecks
-from quorate.shards.engine.access.rules import Rules, refusal_of
-from quorate.shards.engine.access.standing import REMEDY, denial_of, grants_of
-from quorate.shards.engine.access.subjects import NameQuestions, Subjects, Waiting
+from quorate.shards.engine.access.rules import Rules, build_refusal
+from quorate.shards.engine.access.standing import REMEDY, find_denial, grants_of
+from quorate.shards.engine.access.subjects import CatalogQueries, Subjects, WaitingRequest
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.admission import NO_PRIMITIVE
 from quorate.shards.replica.interfaces.requests import Origin, Route, SendRequest
-from quorate.shards.replica.system.access import NO_ACCESS, RIGHTS, Access, Right, right_for_all
+from quorate.shards.replica.system.access import NO_ACCESS, RIGHT_NAMES, Access, Right, cluster_wide_right
 
-CLOSED_A_TICK_MIN: Final = 20
+CLOSES_PER_TICK_MIN: Final = 20
 CLOSING_TICKS: Final = 20
 """Closing the connections that lost rights is spread over about this many ticks, so that their clients do not
 all reconnect at once."""
@@ -114,17 +114,17 @@ class AccessControl:
         self._route: Final = route
         self._audit: Final = audit
         self._access: Access = NO_ACCESS
-        self._questions: Final = NameQuestions(send_request)
-        self._subjects: Final = Subjects(context.cluster, context.groups.all, self._questions)
+        self._catalog_queries: Final = CatalogQueries(send_request)
+        self._subjects: Final = Subjects(context.cluster, context.groups.all, self._catalog_queries)
         self.guards: Final[dict[int, Guard]] = {}
         """The rights of each open connection. A frame of any other connection is dropped."""
         self._closing: Final[deque[int]] = deque()
         """Connections to close because they have lost rights."""
-        self._closed_a_tick = CLOSED_A_TICK_MIN
+        self._closes_per_tick = CLOSES_PER_TICK_MIN
         """How many connections to close in each tick. It does not decrease until the queue is empty, because
         closing a fixed fraction of the remainder would get slower and slower."""
         self._holds: Final = HoldChecks(
-            context.cluster, self._groups, self._subjects, ask, self._holding_denied
+            context.cluster, self._groups, self._subjects, ask, self._on_holding_denied
         )
         self._withdrawn: Final[set[tuple[int, int]]] = set()
         """The (node, connection) pairs whose requests are to be dropped from this node's queues."""
@@ -138,7 +138,7 @@ class AccessControl:
         cluster = self._cluster.state
         if cluster is None or cluster.access is self._access:
             return
-        self._holds.note_losses(now_ms, self._access, cluster.access)
+        self._holds.record_lost_rights(now_ms, self._access, cluster.access)
         self._access = cluster.access
         if not self._access.is_on:
             self._closing.clear()
@@ -148,7 +148,7 @@ class AccessControl:
                 self._withdraw(connection)
         self._drop_withdrawn()
 
-    def opened(self, connection: int, caller: Caller) -> None:
+    def on_opened(self, connection: int, caller: Caller) -> None:
         """Looks up the rights of a new connection's client, and stores them in a :class:`Guard`. Refuses the
         connection if the client must authenticate, but is not a valid user."""
         guard = self.guards[connection] = Guard(connection, caller)
@@ -158,10 +158,10 @@ class AccessControl:
         """Gives a connection its current rights, or refuses and closes it. Returns True if the connection is
         still open but has lost a right."""
         access, caller = self._access, guard.caller
-        denial = denial_of(access, caller)
+        denial = find_denial(access, caller)
         if denial is None:
             grants = grants_of(access, caller)
-            return guard.allow(grants, is_unrestricted=right_for_all(grants) == Right.ADMIN)
+            return guard.set_grants(grants, is_unrestricted=cluster_wide_right(grants) == Right.ADMIN)
         self._audit.note(caller, "connect", "", Outcome.REFUSED, denial.text)
         outbox = self._outbox
         outbox.client(guard.connection, encode_refused(DENIED, denial.text))
@@ -175,7 +175,7 @@ class AccessControl:
         guard = self.guards.get(connection)
         return guard if guard is not None and guard.is_open else None
 
-    def closed(self, connection: int) -> None:
+    def on_closed(self, connection: int) -> None:
         """Forgets a connection that has closed, and withdraws its waiting requests."""
         guard = self.guards.pop(connection, None)
         if guard is not None:
@@ -192,7 +192,7 @@ class AccessControl:
         for origin in [pending for pending in audited if pending.connection == connection]:
             audited.pop(origin)(Code.LOST)
 
-    def withdrawn(self, node: NodeId, connection: int) -> None:
+    def on_withdrawn(self, node: NodeId, connection: int) -> None:
         """Records that ``node`` has cancelled the requests that it forwarded for its client ``connection``,
         because the client has disconnected or lost a right. The requests that still wait here are dropped in
         this round."""
@@ -208,13 +208,15 @@ class AccessControl:
         requests forwarded by nodes that have disconnected or restarted, since such nodes can no longer cancel
         them."""
         connected_peers = self._connected
-        lost = {node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id}
-        if lost or connected_peers != self._last_peers:
+        lost_nodes = {
+            node for node, boot_id in self._last_peers.items() if connected_peers.get(node) != boot_id
+        }
+        if lost_nodes or connected_peers != self._last_peers:
             self._last_peers = dict(connected_peers)
-        if lost or self._withdrawn:
+        if lost_nodes or self._withdrawn:
             withdrawn, outbox = self._withdrawn, self._outbox
             for driver in self._groups.values():  # Even a quiesced group may have waiting requests.
-                driver.intake.withdraw(withdrawn, lost, outbox)
+                driver.intake.withdraw(withdrawn, lost_nodes, outbox)
                 if driver.applying.undelivered.unchecked:
                     self._touch(driver)
             withdrawn.clear()
@@ -229,16 +231,16 @@ class AccessControl:
         end a session if it has a grant, such as a lock, in a primitive that its user may not write."""
         self._drop_withdrawn()
         closing = self._closing
-        self._closed_a_tick = max(self._closed_a_tick, -(-len(closing) // CLOSING_TICKS))
-        for _ in range(min(self._closed_a_tick, len(closing))):
+        self._closes_per_tick = max(self._closes_per_tick, -(-len(closing) // CLOSING_TICKS))
+        for _ in range(min(self._closes_per_tick, len(closing))):
             self._outbox.close(closing.popleft())
         if not closing:
-            self._closed_a_tick = CLOSED_A_TICK_MIN
+            self._closes_per_tick = CLOSES_PER_TICK_MIN
         self._holds.tick(now_ms)
 
     # --- Requests to groups -------------------------------------------------------------------------
 
-    def request(self, guard: Guard, origin: Origin, group: GroupId, record: bytes) -> bool:
+    def check_request(self, guard: Guard, origin: Origin, group: GroupId, record: bytes) -> bool:
         """Runs the full access check for a request that the connection's cached rights
         (:meth:`Guard.permits`) did not allow. Returns True if the caller should serve the request now.
         Otherwise this class answers or routes the request, possibly after it has looked up the primitive's
@@ -257,7 +259,7 @@ class AccessControl:
             self._audit_answer(origin, guard.caller, record, decision.changes)
             return True
         if isinstance(decision, AllowRenewal):
-            return self.renews(guard, origin, group, record)
+            return self.admit_renewal(guard, origin, group, record)
         if isinstance(decision, AllowWithoutId):
             self._route(origin, group, record[:ID_AT] + _UNUSED_ID + record[ID_END:])
         elif isinstance(decision, Deny):
@@ -265,32 +267,32 @@ class AccessControl:
         elif isinstance(decision, Reply):
             self._outbox.answer(origin, decision.answer)
         elif isinstance(decision, LookUpId):
-            failed = partial(self._id_lookup_failed, request, decision)
-            self._look_up(decision, Waiting(guard, partial(self._id_found, request), failed))
+            on_failure = partial(self._on_id_lookup_failed, request, decision)
+            self._look_up(decision, WaitingRequest(guard, partial(self._on_id_found, request), on_failure))
         elif isinstance(decision, LookUpNames):
-            self._questions.ask(group, decision.query, partial(self._catalog_answered, request))
+            self._catalog_queries.ask(group, decision.query, partial(self._on_catalog_answer, request))
         return False
 
-    def _look_up(self, lookup: LookUpId, waiting: Waiting) -> None:
+    def _look_up(self, lookup: LookUpId, waiting: WaitingRequest) -> None:
         """Resolves a primitive's id to its name for a waiting request. If the user is known to lack the right
         to see the primitive, the request then fails as if the id were unused."""
         if lookup.refusal is not None:
             waiting = waiting._replace(resume=partial(waiting.fail, Code.UNKNOWN_PRIMITIVE, ""))
         self._subjects.look_up(lookup.id, waiting)
 
-    def _id_found(self, request: _Request) -> None:
+    def _on_id_found(self, request: _Request) -> None:
         if request.guard.permits(request.record):
             self._route(request.origin, request.group, request.record)
         else:
             self._decide_again(request, Rules(request.guard, self._subjects, has_looked_up_id=True))
 
-    def _id_lookup_failed(self, request: _Request, lookup: LookUpId, code: int, text: str) -> None:
+    def _on_id_lookup_failed(self, request: _Request, lookup: LookUpId, code: int, text: str) -> None:
         shard_map, slot = self._cluster.shard_map, PrimitiveId.from_bytes(lookup.id).slot
         if code == Code.UNAVAILABLE and shard_map is not None and shard_map.group(slot) != request.group:
             code = Code.WRONG_SLOT  # The request's own group may be healthy: see ``group/opening.py``.
         self._carry_out(request, lookup.if_missing if code == Code.UNKNOWN_PRIMITIVE else Deny(code, text))
 
-    def _catalog_answered(self, request: _Request, answer: bytes) -> None:
+    def _on_catalog_answer(self, request: _Request, answer: bytes) -> None:
         if request.guard.is_open:
             self._decide_again(request, Rules(request.guard, self._subjects, catalog_answer=answer))
 
@@ -312,22 +314,22 @@ class AccessControl:
     ) -> None:
         """Arranges for a request's changes of etcd alarms to be audited when the request is answered."""
 
-        def answered(code: int) -> None:
+        def audit_outcome(code: int) -> None:
             for namespace, args in changes:
                 audit_change(self._audit, caller, namespace, args, outcome_of(record, code))
 
-        earlier = self._outbox.audited.get(origin)
-        if earlier is not None:  # The client has reused a request id.
-            earlier(Code.LOST)
-        self._outbox.audited[origin] = answered
+        earlier_callback = self._outbox.audited.get(origin)
+        if earlier_callback is not None:  # The client has reused a request id.
+            earlier_callback(Code.LOST)
+        self._outbox.audited[origin] = audit_outcome
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Handles the answer to a catalog query that this node sent for an access check."""
-        self._questions.answered(origin, answer)
+        self._catalog_queries.on_answer(origin, answer)
 
     # --- Watches, administration and sessions -------------------------------------------------------
 
-    def watch(self, request: WatchRequest, waiting: Waiting) -> bool:
+    def watch(self, request: WatchRequest, waiting: WaitingRequest) -> bool:
         """Checks a client's right to watch a primitive, and returns True if the watch may start now.
         Otherwise one of the callbacks in ``waiting`` is called: ``fail`` with an error, or ``resume`` once
         the primitive's name has been looked up, so that the check can be repeated."""
@@ -341,17 +343,17 @@ class AccessControl:
             waiting.fail(decision.code, decision.text)
         return isinstance(decision, Allow)
 
-    def administration(self, guard: Guard, operation: str) -> str | None:
+    def check_admin_request(self, guard: Guard, operation: str) -> str | None:
         """Returns why the connection may not make an admin or status request, or None if it may."""
-        needed = Right.READ if operation == "status" else READ_ONLY.get(operation, Right.ADMIN)
-        if guard.is_unrestricted or right_for_all(guard.grants) >= needed:
+        needed_right = Right.READ if operation == "status" else READ_ONLY.get(operation, Right.ADMIN)
+        if guard.is_unrestricted or cluster_wide_right(guard.grants) >= needed_right:
             return None
         return (
-            f"{operation} needs the right {RIGHTS[needed]} for everything, which {guard.caller.user} lacks"
+            f"{operation} needs the right {RIGHT_NAMES[needed_right]} for everything, which {guard.caller.user} lacks"
             f"{REMEDY}"
         )
 
-    def keepalive(self, guard: Guard, group: int, session_id: bytes) -> bool:
+    def admit_keepalive(self, guard: Guard, group: int, session_id: bytes) -> bool:
         """Returns whether to serve a keepalive.
 
         A user must not keep locks or other grants in primitives that the user may not write. If the session
@@ -360,7 +362,7 @@ class AccessControl:
         """
         return self._holds.admit(guard, group, session_id)
 
-    def renews(self, guard: Guard, origin: Origin, group: int, record: bytes) -> bool:
+    def admit_renewal(self, guard: Guard, origin: Origin, group: int, record: bytes) -> bool:
         """Returns whether to serve a record that prolongs a session: REGISTER, JOIN or TAKE_OVER.
 
         A user must not keep locks or other grants in primitives that the user may not write. If the session
@@ -372,10 +374,10 @@ class AccessControl:
         self._answer(origin, Code.OVERLOADED, f"a session of {guard.caller.user} waits for a check of rights")
         return False
 
-    def _holding_denied(self, guard: Guard, subject: Subject) -> None:
+    def _on_holding_denied(self, guard: Guard, subject: Subject) -> None:
         """Audits that a session was ended because it held or awaited a grant in the primitive ``subject``,
         which its user may not write. Also queues the connection for closing, so that the client's waiting
         calls are resent and checked again."""
-        self._audit_refusal(guard, refusal_of(guard, subject, Right.WRITE, "holding"))
+        self._audit_refusal(guard, build_refusal(guard, subject, Right.WRITE, "holding"))
         if guard.is_open:
             self._closing.append(guard.connection)

@@ -18,18 +18,18 @@ from quorate.primitives.wire.records import (
     Kind,
     Type,
 )
-from quorate.shards.engine.access.alarms import is_for_alarms
+from quorate.shards.engine.access.alarms import is_alarm_change
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.system.access import Grant, Right, right_for
 
-RIGHTS_KEPT_MAX: Final = 4096
+RIGHTS_CACHED_MAX: Final = 4096
 """The maximum size of a connection's cache of rights. It equals the size of a client's cache of names."""
 _MACHINE: Final[int] = MachineMachine.TYPE
 _ADMIN_COMMANDS: Final = frozenset((Op.LOAD, Op.RETRY, Op.DROP))
 _ADMIN_QUERIES: Final = frozenset((ROWS_OP, QueryOp.FAILED))
 
 
-def right_needed(type_: int, op: int, is_query: bool) -> int:
+def required_right(type_: int, op: int, is_query: bool) -> int:
     """Returns the right that an operation needs: READ for a query, WRITE for a command. Access to a
     state machine's raw rows or failed calls bypasses the machine's class, and needs ADMIN."""
     if type_ == _MACHINE and op in (_ADMIN_QUERIES if is_query else _ADMIN_COMMANDS):
@@ -71,20 +71,20 @@ class Guard:
 
     def remember(self, id: bytes, right: int) -> None:
         """Caches the right for a primitive, so that later requests take the fast path in :meth:`permits`."""
-        if len(self.rights) >= RIGHTS_KEPT_MAX:
+        if len(self.rights) >= RIGHTS_CACHED_MAX:
             self.rights.clear()
         self.rights[id] = right
 
-    def allow(self, grants: tuple[Grant, ...], *, is_unrestricted: bool) -> bool:
+    def set_grants(self, grants: tuple[Grant, ...], *, is_unrestricted: bool) -> bool:
         """Replaces the connection's rights by the permissions in ``grants``. ``is_unrestricted`` means that
         the connection may do everything. Returns whether it has lost a right."""
-        has_lost = not is_unrestricted and (self.is_unrestricted or not set(self.grants) <= set(grants))
+        has_lost_right = not is_unrestricted and (self.is_unrestricted or not set(self.grants) <= set(grants))
         if self.grants != grants:
             self.rights.clear()
-        if has_lost:
+        if has_lost_right:
             self.leases.clear()
         self.grants, self.is_unrestricted = grants, is_unrestricted
-        return has_lost
+        return has_lost_right
 
     def close(self) -> None:
         """Marks the connection as closed, so that its waiting requests are dropped."""
@@ -93,7 +93,7 @@ class Guard:
     def permits(self, record: bytes) -> bool:
         """The fast path of access control: True if the cached rights allow the request, and it needs no audit
         record. False means that the request needs the full check."""
-        if is_for_alarms(record):
+        if is_alarm_change(record):
             return False
         if self.is_unrestricted:
             return True
@@ -101,13 +101,13 @@ class Guard:
         if kind == Kind.QUERY:
             if size <= QUERY_OPERATION_AT or record[QUERY_TYPE_AT] <= Type.SYSTEM:
                 return False
-            needed = right_needed(record[QUERY_TYPE_AT], record[QUERY_OPERATION_AT], True)
-            return self.rights.get(record[QUERY_ID_AT:QUERY_ID_END], 0) >= needed
+            needed_right = required_right(record[QUERY_TYPE_AT], record[QUERY_OPERATION_AT], True)
+            return self.rights.get(record[QUERY_ID_AT:QUERY_ID_END], 0) >= needed_right
         if kind == Kind.COMMAND or kind == Kind.BATCH:
             if size <= OPERATION_AT or record[TYPE_AT] <= Type.SYSTEM:
                 return False
-            needed = right_needed(record[TYPE_AT], record[OPERATION_AT], False)
-            return self.rights.get(record[ID_AT:ID_END], 0) >= needed
+            needed_right = required_right(record[TYPE_AT], record[OPERATION_AT], False)
+            return self.rights.get(record[ID_AT:ID_END], 0) >= needed_right
         return True
 
     def right_for(self, subject: Subject) -> int:

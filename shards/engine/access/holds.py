@@ -37,16 +37,16 @@ from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.engine.access.check_queue import CheckQueue
 from quorate.shards.engine.access.guard import Guard, Subject
 from quorate.shards.engine.access.standing import grants_of
-from quorate.shards.engine.access.subjects import Subjects, Waiting
+from quorate.shards.engine.access.subjects import Subjects, WaitingRequest
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.system.access import NO_ACCESS, Access, Grant, Right, right_for
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
-CHECKED_A_TICK: Final = 100
+CHECKS_PER_TICK: Final = 100
 """The maximum number of checks that start in one tick."""
 QUEUED_MAX: Final = 50_000
 """The maximum number of pending checks for each user, and of checks that a connection remembers."""
-HOLDS_A_PAGE: Final = 1000
+HOLDS_PER_PAGE: Final = 1000
 """The number of primitive ids in a full answer to ``session-holds``. Never lower it: an answer with fewer ids
 counts as complete, also between nodes of different releases."""
 LOOKUPS_MAX: Final = 32
@@ -99,7 +99,7 @@ class _Attempt:
         """The user's grants when the attempt began."""
         self.ids: list[bytes] = []
         """The primitive ids in the current page of holds that are not checked yet."""
-        self.following: bytes | None = None
+        self.next_cursor: bytes | None = None
         """The cursor at which the next page of holds begins; None after the last page."""
         self.lookups = 0
         """The number of id lookups in progress."""
@@ -127,7 +127,7 @@ class HoldChecks:
         self._groups: Final = groups
         self._subjects: Final = subjects
         self._ask: Final = ask
-        self._denied: Final = denied
+        self._on_denied: Final = denied
         self._pending: Final[dict[str, dict[tuple[int, bytes], _Check]]] = {}
         """The checks that are queued, running or failed: by user, and then by group and session id."""
         self._queue: Final = CheckQueue()
@@ -145,18 +145,20 @@ class HoldChecks:
         """Whether no check is pending."""
         return not self._pending
 
-    def note_losses(self, now_ms: int, before: Access, after: Access) -> None:
+    def record_lost_rights(self, now_ms: int, before: Access, after: Access) -> None:
         """Records which users have lost a right, whether or not they are connected to this node."""
         if (before.is_on, before.users, before.roles) == (after.is_on, after.users, after.roles):
             return
-        self._strict_until_ms = {user: at for user, at in self._strict_until_ms.items() if at > now_ms}
+        self._strict_until_ms = {
+            user: until_ms for user, until_ms in self._strict_until_ms.items() if until_ms > now_ms
+        }
         if after.is_on:
             for user in before.users:
                 caller = Caller("", user)
                 if not set(grants_of(before, caller)) <= set(grants_of(after, caller)):
                     self._strict_until_ms[user] = now_ms + SESSION_TIMEOUT_MS_MAX
 
-    def _has_lost_lately(self, user: str) -> bool:
+    def _has_lost_right_lately(self, user: str) -> bool:
         return self._now_ms < self._strict_until_ms.get(user, 0)
 
     def _map_version(self) -> int:
@@ -196,16 +198,16 @@ class HoldChecks:
         if check.is_denied:
             return False
         guard = check.guard
-        has_lost = self._has_lost_lately(guard.caller.user)
+        has_lost_right = self._has_lost_right_lately(guard.caller.user)
         is_young = self._now_ms < check.created_ms + GRACE_MS
-        if is_young and not has_lost:
+        if is_young and not has_lost_right:
             return True
         basis = self._map_version(), guard.grants
         if check.local_basis != basis:
             check.local_basis, check.local_verdict = basis, self._judge_locally(check)
         if check.local_verdict is not None:
             return check.local_verdict
-        if not has_lost or (check.group, check.session_id) in guard.leases:
+        if not has_lost_right or (check.group, check.session_id) in guard.leases:
             return True
         return is_young and check.has_grace
 
@@ -215,10 +217,10 @@ class HoldChecks:
         driver = self._groups.get(GroupId(check.group))
         if driver is None or driver.is_sidelined or not driver.replica.is_voter:
             return None
-        sessions = driver.applier.session_table.of_family(check.session_id)
+        sessions = driver.applier.session_table.find_by_family(check.session_id)
         numbers = [session.number for session in sessions if not session.closing]
-        ids, following = driver.applier.inspection.held(numbers, b"", HOLDS_A_PAGE)
-        is_complete = following is None
+        ids, next_cursor = driver.applier.inspection.held(numbers, b"", HOLDS_PER_PAGE)
+        is_complete = next_cursor is None
         for id in ids:
             subject = self._subjects.find(id)
             if subject is None:
@@ -230,7 +232,7 @@ class HoldChecks:
     # --- Checks -------------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
-        """Queues failed checks again, and starts up to ``CHECKED_A_TICK`` checks."""
+        """Queues failed checks again, and starts up to ``CHECKS_PER_TICK`` checks."""
         self._now_ms = now_ms
         if not self._pending:
             return
@@ -239,7 +241,7 @@ class HoldChecks:
             for check in self._failed:
                 self._enqueue(check)
             self._failed.clear()
-        self._queue.start(CHECKED_A_TICK)
+        self._queue.start(CHECKS_PER_TICK)
 
     def _enqueue(self, check: _Check) -> None:
         is_urgent = check.is_denied or check.local_verdict is False
@@ -249,20 +251,22 @@ class HoldChecks:
 
     def _start(self, check: _Check) -> None:
         attempt = _Attempt(check, self._map_version(), grants_of(self._access(), check.guard.caller))
-        self._ask("session-holds", [check.group, check.session_id], partial(self._listed, attempt))
+        self._ask("session-holds", [check.group, check.session_id], partial(self._on_first_list, attempt))
 
     def _finish(self, check: _Check, *, has_failed: bool) -> None:
         """Ends the running attempt of a check. Keeps a failed check for a retry, and forgets any other."""
-        self._queue.finished(check.group)
+        self._queue.on_finished(check.group)
         user = check.guard.caller.user
-        if has_failed and (self._now_ms < check.renewed_ms + ABANDONED_MS or self._has_lost_lately(user)):
+        if has_failed and (
+            self._now_ms < check.renewed_ms + ABANDONED_MS or self._has_lost_right_lately(user)
+        ):
             self._failed.append(check)
             return
         del self._pending[user][check.group, check.session_id]
         if not self._pending[user]:
             del self._pending[user]
 
-    def _listed(self, attempt: _Attempt, code: int, value: bytes) -> None:
+    def _on_first_list(self, attempt: _Attempt, code: int, value: bytes) -> None:
         """Handles the leader's first list of the primitives that a session holds or waits for. The list was
         requested without a cursor, because older leaders do not support paging. If it may be incomplete, the
         check then reads it in pages."""
@@ -270,37 +274,37 @@ class HoldChecks:
             self._finish(attempt.check, has_failed=True)
             return
         attempt.ids = decode_value(value)
-        attempt.following = b"" if len(attempt.ids) >= HOLDS_A_PAGE else None
+        attempt.next_cursor = b"" if len(attempt.ids) >= HOLDS_PER_PAGE else None
         self._proceed(attempt)
 
-    def _paged(self, attempt: _Attempt, code: int, value: bytes) -> None:
+    def _on_page(self, attempt: _Attempt, code: int, value: bytes) -> None:
         if code != Code.OK:
             self._finish(attempt.check, has_failed=True)
             return
-        attempt.ids, attempt.following = decode_value(value)
+        attempt.ids, attempt.next_cursor = decode_value(value)
         self._proceed(attempt)
 
     def _proceed(self, attempt: _Attempt) -> None:
         """Continues a check that the user may write every primitive, such as a lock, that a session holds.
         The group's leader lists these primitives in pages: this checks the current page, and then requests
         the next or finishes the attempt."""
-        unknown: list[bytes] = []
-        while attempt.ids and len(unknown) < LOOKUPS_MAX and not attempt.is_over:
+        unknown_ids: list[bytes] = []
+        while attempt.ids and len(unknown_ids) < LOOKUPS_MAX and not attempt.is_over:
             id = attempt.ids.pop()
-            if not self._judge(attempt, id):
-                unknown.append(id)
+            if not self._enforce_write_right(attempt, id):
+                unknown_ids.append(id)
         if attempt.is_over:
             return
         check, guard = attempt.check, attempt.check.guard
-        if unknown:
-            attempt.lookups = len(unknown)
-            for id in unknown:
-                looked_up = partial(self._looked_up, attempt, id)
-                waiting = Waiting(self._node_guard, partial(looked_up, Code.OK, ""), looked_up)
+        if unknown_ids:
+            attempt.lookups = len(unknown_ids)
+            for id in unknown_ids:
+                on_looked_up = partial(self._on_looked_up, attempt, id)
+                waiting = WaitingRequest(self._node_guard, partial(on_looked_up, Code.OK, ""), on_looked_up)
                 self._subjects.look_up(id, waiting)
-        elif attempt.following is not None:
-            asked = [check.group, check.session_id, attempt.following]
-            self._ask("session-holds", asked, partial(self._paged, attempt))
+        elif attempt.next_cursor is not None:
+            arguments = [check.group, check.session_id, attempt.next_cursor]
+            self._ask("session-holds", arguments, partial(self._on_page, attempt))
         elif attempt.has_gaps or attempt.grants != grants_of(self._access(), guard.caller):
             self._finish(check, has_failed=True)
         else:
@@ -309,15 +313,15 @@ class HoldChecks:
             guard.leases[check.group, check.session_id] = attempt.map_version
             self._finish(check, has_failed=False)
 
-    def _looked_up(self, attempt: _Attempt, id: bytes, code: int, text: str) -> None:
+    def _on_looked_up(self, attempt: _Attempt, id: bytes, code: int, text: str) -> None:
         is_deleted = code == Code.UNKNOWN_PRIMITIVE
-        if not attempt.is_over and not is_deleted and not self._judge(attempt, id):
+        if not attempt.is_over and not is_deleted and not self._enforce_write_right(attempt, id):
             attempt.has_gaps = True
         attempt.lookups -= 1
         if not attempt.lookups:
             self._proceed(attempt)
 
-    def _judge(self, attempt: _Attempt, id: bytes) -> bool:
+    def _enforce_write_right(self, attempt: _Attempt, id: bytes) -> bool:
         """Ends the checked session unless its user may write the primitive ``id``. Returns False, and does
         nothing, if the primitive's name must be looked up first."""
         subject, access, check = self._subjects.find(id), self._access(), attempt.check
@@ -329,11 +333,11 @@ class HoldChecks:
             self._finish(check, has_failed=False)
         elif right_for(grants_of(access, check.guard.caller), *subject) < Right.WRITE:
             attempt.is_over = True
-            self._ask("session-end", [check.group, check.session_id], partial(self._ended, check))
+            self._ask("session-end", [check.group, check.session_id], partial(self._on_session_ended, check))
             if not check.is_denied:
                 check.is_denied = True
-                self._denied(check.guard, subject)
+                self._on_denied(check.guard, subject)
         return True
 
-    def _ended(self, check: _Check, code: int, value: bytes) -> None:
+    def _on_session_ended(self, check: _Check, code: int, value: bytes) -> None:
         self._finish(check, has_failed=code != Code.OK)

@@ -14,14 +14,14 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import (
     CatalogOp,
-    decode_found,
-    decode_listed,
-    encode_listed,
+    decode_catalog_entry,
+    decode_listing_page,
+    encode_listing_page,
     lookup_query,
 )
 from quorate.primitives.host.requests import NAMES, command, query
-from quorate.primitives.host.transactions import has_steps, steps_of
-from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.host.transactions import decode_steps, has_steps
+from quorate.primitives.replicated.arguments import add_article
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import (
@@ -47,9 +47,9 @@ from quorate.primitives.wire.records import (
     encode_answer,
     encode_query,
 )
-from quorate.primitives.wire.together import shown_name
-from quorate.primitives.wire.transaction_records import Part, PartKind, is_for_name, primitive_of
-from quorate.shards.engine.access.alarms import ALARM, ETCD, alarm_changes
+from quorate.primitives.wire.together import format_name
+from quorate.primitives.wire.transaction_records import Part, PartKind, is_catalog_query, primitive_of
+from quorate.shards.engine.access.alarms import ALARM, ETCD, find_alarm_changes
 from quorate.shards.engine.access.decisions import (
     Allow,
     AllowAudited,
@@ -62,10 +62,10 @@ from quorate.shards.engine.access.decisions import (
     Refusal,
     Reply,
 )
-from quorate.shards.engine.access.guard import Guard, Subject, right_needed
+from quorate.shards.engine.access.guard import Guard, Subject, required_right
 from quorate.shards.engine.access.standing import REMEDY
 from quorate.shards.engine.access.subjects import Subjects
-from quorate.shards.replica.system.access import ANY_TYPE, RIGHTS, Right
+from quorate.shards.replica.system.access import ANY_TYPE, RIGHT_NAMES, Right
 
 _ALLOW: Final[Decision] = Allow()
 _MALFORMED: Final[Decision] = _ALLOW
@@ -102,13 +102,13 @@ class Rules:
         """Checks the connection's rights for an encoded command, batch or query. The result says whether to
         serve the request, to answer it here, or to look something up in the catalog first."""
         changes: list[tuple[str, list[Any]]] = []
-        for id, args in alarm_changes(record):
-            decision = self._primitive(id, Right.ADMIN, (ETCD, ALARM, False))
+        for id, args in find_alarm_changes(record):
+            decision = self._check_primitive(id, Right.ADMIN, (ETCD, ALARM, False))
             if decision is not _ALLOW:
                 return decision
             subject = self._subjects.find(id)
             changes.append(("?" if subject is None else subject.namespace, args))
-        decision = self._query(record) if record[0] == Kind.QUERY else self._command(record)
+        decision = self._check_query(record) if record[0] == Kind.QUERY else self._check_command(record)
         return AllowAudited(changes) if changes and decision is _ALLOW else decision
 
     def decide_watch(self, id: bytes, type_: int) -> Decision:
@@ -116,14 +116,14 @@ class Rules:
         the primitive's name must be looked up first, it returns ``LookUpId`` instead."""
         if self._guard.is_unrestricted or self._guard.rights.get(id, 0) >= Right.READ:
             return _ALLOW
-        return self._primitive(id, Right.READ, (type_, _WATCH, True))
+        return self._check_primitive(id, Right.READ, (type_, _WATCH, True))
 
-    def _query(self, record: bytes) -> Decision:
+    def _check_query(self, record: bytes) -> Decision:
         if len(record) < QUERY_HEADER_BYTES or record[QUERY_TYPE_AT] == Type.SESSION:
             return _MALFORMED
         id, type_, op = record[QUERY_ID_AT:QUERY_ID_END], record[QUERY_TYPE_AT], record[QUERY_OPERATION_AT]
         if type_ != Type.CATALOG:
-            return self._primitive(id, right_needed(type_, op, True), (type_, op, True))
+            return self._check_primitive(id, required_right(type_, op, True), (type_, op, True))
         if op == CatalogOp.FINISH:  # The steps were checked at PREPARE, and the attempt's id is a secret.
             return _ALLOW
         try:
@@ -131,37 +131,37 @@ class Rules:
         except BadRecord:
             return _MALFORMED
         if op == CatalogOp.LOOKUP_ID or op == CatalogOp.NAME:
-            return self._id_query(request)
+            return self._check_id_query(request)
         if op == CatalogOp.IS_ABSENT:
-            return self._absence(request.args)
-        return self._name_query(request)
+            return self._check_absence_query(request.args)
+        return self._check_name_query(request)
 
-    def _command(self, record: bytes) -> Decision:
+    def _check_command(self, record: bytes) -> Decision:
         if len(record) < COMMAND_HEADER_BYTES:
             return _MALFORMED
         id, type_, op = record[ID_AT:ID_END], record[TYPE_AT], record[OPERATION_AT]
         if type_ == Type.SESSION and op != SessionOp.ATTEND:
-            return AllowRenewal() if op == SessionOp.JOIN else self._session_command(id, op)
+            return AllowRenewal() if op == SessionOp.JOIN else self._check_session_command(id, op)
         if type_ != Type.CATALOG:
-            return self._primitive(id, right_needed(type_, op, False), (type_, op, False))
+            return self._check_primitive(id, required_right(type_, op, False), (type_, op, False))
         if record[0] == Kind.BATCH:
             return _MALFORMED  # The catalog takes no batches.
         try:
             request = decode_command(record)
         except BadRecord:
             return _MALFORMED
-        return self._transaction(request) if has_steps(type_, op) else self._name_command(request)
+        return self._check_transaction(request) if has_steps(type_, op) else self._check_name_command(request)
 
     # --- Requests that give a primitive's id --------------------------------------------------------
 
-    def _primitive(
+    def _check_primitive(
         self,
         id: bytes,
-        needed: int,
+        needed_right: int,
         operation: tuple[int, int, bool],
         missing_code: int = Code.UNKNOWN_PRIMITIVE,
     ) -> Decision:
-        """Checks that the user has the right ``needed`` for a primitive.
+        """Checks that the user has the right ``needed_right`` for a primitive.
 
         ``operation`` is (type, operation number, is a query), for messages. ``missing_code`` is the answer
         for a primitive that does not exist, and therefore also for one that the user may not read.
@@ -169,24 +169,24 @@ class Rules:
         subject = self._subjects.find(id)
         if subject is None:
             return LookUpId(id, Deny(missing_code))
-        right = self._right(id, subject)
-        if right >= needed:
+        right = self._get_and_cache_right(id, subject)
+        if right >= needed_right:
             return _ALLOW
-        refusal = refusal_of(self._guard, subject, needed, _operation_name(*operation))
+        refusal = build_refusal(self._guard, subject, needed_right, _operation_name(*operation))
         if right >= Right.READ:
             return Deny(Code.DENIED, refusal.reason, refusal)
         if self._has_looked_up_id:
             return Deny(missing_code, "", refusal)
         return LookUpId(id, Deny(missing_code), refusal)
 
-    def _right(self, id: bytes, subject: Subject) -> int:
+    def _get_and_cache_right(self, id: bytes, subject: Subject) -> int:
         """Returns the user's right for a primitive, and caches it for :meth:`Guard.permits`."""
         right = self._guard.right_for(subject)
         if right:
             self._guard.remember(id, right)
         return right
 
-    def _session_command(self, id: bytes, op: int) -> Decision:
+    def _check_session_command(self, id: bytes, op: int) -> Decision:
         """Checks access for a command on the client's own session, such as a cancellation. The command needs
         no right, since only the session's owner knows its secret id.
 
@@ -201,28 +201,35 @@ class Rules:
             # Skip the lookup for a NOOP, which fills the sequence number of a cancelled command: later
             # commands wait for it, and its caller needs no result.
             return _WITHOUT_ID if op == SessionOp.NOOP else LookUpId(id, _WITHOUT_ID)
-        return _ALLOW if self._right(id, subject) >= Right.READ else _WITHOUT_ID
+        return _ALLOW if self._get_and_cache_right(id, subject) >= Right.READ else _WITHOUT_ID
 
-    def _transaction(self, request: Command) -> Decision:
+    def _check_transaction(self, request: Command) -> Decision:
         """Checks each call of a transaction, up to the first call that is denied or needs a lookup."""
         try:
-            parts = steps_of(request.op, request.body)
+            parts = decode_steps(request.op, request.body)
         except BadRecord:
             return _MALFORMED
         for part in parts:
-            decision = self._absence(part.args) if is_for_name(part) else self._step(request, part)
+            decision = (
+                self._check_absence_query(part.args)
+                if is_catalog_query(part)
+                else self._check_step(request, part)
+            )
             if decision is not _ALLOW:
                 return decision
         return _ALLOW
 
-    def _step(self, request: Command, part: Part) -> Decision:
+    def _check_step(self, request: Command, part: Part) -> Decision:
         is_query = part.kind == PartKind.QUERY
-        id, needed = primitive_of(request, part).to_bytes(), right_needed(part.type, part.op, is_query)
-        if self._guard.rights.get(id, 0) >= needed:
+        id, needed_right = (
+            primitive_of(request, part).to_bytes(),
+            required_right(part.type, part.op, is_query),
+        )
+        if self._guard.rights.get(id, 0) >= needed_right:
             return _ALLOW
-        return self._primitive(id, needed, (part.type, part.op, is_query))
+        return self._check_primitive(id, needed_right, (part.type, part.op, is_query))
 
-    def _absence(self, args: list[Any]) -> Decision:
+    def _check_absence_query(self, args: list[Any]) -> Decision:
         """Checks access for a query that asks whether a primitive is absent. The query needs the right to
         read that primitive."""
         if [type(item) for item in args] != [str, str, int]:
@@ -231,53 +238,53 @@ class Rules:
         if self._guard.right_for(subject) >= Right.READ:
             return _ALLOW
         operation = _operation_name(Type.CATALOG, CatalogOp.IS_ABSENT, True)
-        refusal = refusal_of(self._guard, subject, Right.READ, operation)
+        refusal = build_refusal(self._guard, subject, Right.READ, operation)
         return Deny(Code.DENIED, refusal.reason, refusal)
 
-    def _id_query(self, request: Query) -> Decision:
+    def _check_id_query(self, request: Query) -> Decision:
         """Checks access for a catalog query that finds a primitive by its id. A user who may not read the
         primitive gets the catalog's usual answer for "not found", ``Code.CONDITION``."""
         args = request.args
         if [type(item) for item in args] != [int] or not 0 <= args[0] < 1 << 64:
             return _MALFORMED
         id = PrimitiveId(request.slot, args[0]).to_bytes()
-        return self._primitive(id, Right.READ, (Type.CATALOG, request.op, True), Code.CONDITION)
+        return self._check_primitive(id, Right.READ, (Type.CATALOG, request.op, True), Code.CONDITION)
 
     # --- Requests that give a name ------------------------------------------------------------------
 
-    def _name_command(self, request: Command) -> Decision:
+    def _check_name_command(self, request: Command) -> Decision:
         """Checks a command that creates or deletes a primitive by its name."""
         guard, args, answer = self._guard, request.args, self._catalog_answer
         if [type(item) for item in args[:3]] != [str, str, int]:
             return _MALFORMED
-        wanted, operation = (
+        subject, operation = (
             Subject(args[0], args[2], args[1]),
             _operation_name(Type.CATALOG, request.op, False),
         )
-        needed = Right.ADMIN if request.op == CatalogOp.DELETE else Right.WRITE
-        if guard.right_for(wanted) < needed:
-            refusal = refusal_of(guard, wanted, needed, operation)
+        needed_right = Right.ADMIN if request.op == CatalogOp.DELETE else Right.WRITE
+        if guard.right_for(subject) < needed_right:
+            refusal = build_refusal(guard, subject, needed_right, operation)
             return Deny(Code.DENIED, refusal.reason, refusal)
         if answer is None:
-            if guard.right_for(wanted._replace(type=ANY_TYPE)):
+            if guard.right_for(subject._replace(type=ANY_TYPE)):
                 return _ALLOW
             # A hidden primitive of another type may have the name. The group's error would reveal that type.
-            lookup = lookup_query(request.slot, request.epoch, wanted.namespace, wanted.name)
+            lookup = lookup_query(request.slot, request.epoch, subject.namespace, subject.name)
             return LookUpNames(encode_query(lookup))
         if answer[0] == Code.CONDITION or answer[0] == Code.BAD_REQUEST:
             return _ALLOW  # No primitive has the name.
         if answer[0] != Code.OK:
             return Reply(answer)  # The group cannot answer right now.
-        existing = wanted._replace(type=decode_found(decode_answer(answer).result).type)
-        if guard.right_for(existing):
+        existing_subject = subject._replace(type=decode_catalog_entry(decode_answer(answer).result).type)
+        if guard.right_for(existing_subject):
             return _ALLOW
-        refusal = refusal_of(guard, existing, Right.READ, operation)
+        refusal = build_refusal(guard, existing_subject, Right.READ, operation)
         if request.op == CatalogOp.DELETE:
             return Deny(Code.CONDITION, "", refusal)
-        text = f"{guard.caller.user} cannot use the name {wanted.name!r}: choose another one"
+        text = f"{guard.caller.user} cannot use the name {subject.name!r}: choose another one"
         return Deny(Code.DENIED, text, refusal)
 
-    def _name_query(self, request: Query) -> Decision:
+    def _check_name_query(self, request: Query) -> Decision:
         """Checks access for a catalog query that looks up or lists names. Once the catalog has answered, it
         removes the primitives that the user may not read from the answer."""
         guard, answer = self._guard, self._catalog_answer
@@ -286,13 +293,13 @@ class Rules:
         namespace, name = request.args[:2]
         operation = _operation_name(Type.CATALOG, request.op, True)
         if request.op == CatalogOp.LIST:
-            may_ask = any(grant.touches(namespace, name) for grant in guard.grants)
+            may_ask = any(grant.may_cover_prefix(namespace, name) for grant in guard.grants)
         else:
             may_ask = any(grant.covers(namespace, grant.type, name) for grant in guard.grants)
         # Check this after the lookup too: a right that was revoked meanwhile must not make a name seem
         # unused.
         if not may_ask:
-            refusal = refusal_of(guard, Subject(namespace, Type.CATALOG, name), Right.READ, operation)
+            refusal = build_refusal(guard, Subject(namespace, Type.CATALOG, name), Right.READ, operation)
             return Deny(Code.DENIED, refusal.reason, refusal)
         if answer is None:
             return LookUpNames(encode_query(request))
@@ -302,40 +309,40 @@ class Rules:
         if code != Code.OK:
             return Reply(answer)
         if request.op == CatalogOp.LIST:
-            return self._visible_page(request, revision, result)
-        subject = Subject(namespace, decode_found(result).type, name)
+            return self._filter_page(request, revision, result)
+        subject = Subject(namespace, decode_catalog_entry(result).type, name)
         if guard.right_for(subject):
             return Reply(answer)
-        refusal = refusal_of(guard, subject, Right.READ, operation)
+        refusal = build_refusal(guard, subject, Right.READ, operation)
         # Without a leader, a replica answers for an existing name with revision 0, and refuses a missing
         # name. A hidden name must get that same refusal.
         return Reply(encode_answer(Code.CONDITION, revision, b"") if revision else _NO_LEADER, refusal)
 
-    def _visible_page(self, request: Query, revision: int, page: bytes) -> Decision:
+    def _filter_page(self, request: Query, revision: int, page: bytes) -> Decision:
         """Removes the names that the user may not read from a page of a listing. If no name is left and more
         pages follow, asks for the next page."""
         namespace, prefix = request.args[:2]
-        rows, cursor = decode_listed(page)
+        rows, cursor = decode_listing_page(page)
         visible = [row for row in rows if self._guard.right_for(Subject(namespace, row.type, row.name))]
         if cursor and not visible:
             next_page = request._replace(args=[namespace, prefix, cursor, *request.args[3:]])
             return LookUpNames(encode_query(next_page))
         # The client's cursor must be a name that the user may know.
-        result = encode_listed(visible, visible[-1].name if cursor else "")
+        result = encode_listing_page(visible, visible[-1].name if cursor else "")
         return Reply(encode_answer(Code.OK, revision, result))
 
 
-def refusal_of(guard: Guard, subject: Subject, needed: int, operation: str) -> Refusal:
-    """Builds the audit record for an operation for which the user lacks the right ``needed``."""
+def build_refusal(guard: Guard, subject: Subject, needed_right: int, operation: str) -> Refusal:
+    """Builds the audit record for an operation for which the user lacks the right ``needed_right``."""
     type_ = NAMES.get(subject.type, "primitive")
-    space = f" in the namespace {subject.namespace!r}" if subject.namespace else ""
+    namespace_text = f" in the namespace {subject.namespace!r}" if subject.namespace else ""
     is_name = subject.type == Type.CATALOG  # Clients look a name up before they read.
-    action = "looking up a name" if is_name else f"{operation} of {indefinite(type_)}"
+    action = "looking up a name" if is_name else f"{operation} of {add_article(type_)}"
     if type_ == "latch" and operation == "CREATE":  # Clients send CREATE before a first wait, too.
         action = "changing or waiting for a latch"
     reason = (
-        f"{action} needs the right {RIGHTS[needed]}, which {guard.caller.user} does not have for "
-        f"{shown_name(subject.name)}{space}{REMEDY}"
+        f"{action} needs the right {RIGHT_NAMES[needed_right]}, which {guard.caller.user} does not have for "
+        f"{format_name(subject.name)}{namespace_text}{REMEDY}"
     )
     return Refusal(f"{type_} {operation}", subject.name, reason)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.replica.system.access import EVERYTHING, Access, Grant
+from quorate.shards.replica.system.access import ADMIN_GRANT, Access, Grant
 
 REMEDY: Final = "; `quorate role set` gives it"
 
@@ -58,7 +58,7 @@ def needs_user(access: Access, caller: Caller) -> bool:
     return access.is_on or caller.needs_token
 
 
-def denial_of(access: Access, caller: Caller, *, has_expired: bool = False) -> Denial | None:
+def find_denial(access: Access, caller: Caller, *, has_expired: bool = False) -> Denial | None:
     """Returns why an identified caller is refused, or None if it is served. ``has_expired`` says whether the
     caller's token has expired."""
     if caller.is_trusted or not needs_user(access, caller):
@@ -83,7 +83,8 @@ def denial_of(access: Access, caller: Caller, *, has_expired: bool = False) -> D
 
 def grants_of(access: Access, caller: Caller) -> tuple[Grant, ...]:
     """Returns the permissions that a caller has through its user's roles. A node, or any caller while access
-    control is off, may do everything. First check with :func:`denial_of` that the caller is served at all."""
+    control is off, may do everything. First check with :func:`find_denial` that the caller is served at
+    all."""
     if caller.is_trusted or not access.is_on:
-        return (EVERYTHING,)
+        return (ADMIN_GRANT,)
     return access.grants_of(caller.user) or ()

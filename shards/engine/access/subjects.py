@@ -16,7 +16,7 @@ from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId
 from quorate.primitives.wire.records import Read, decode_answer, encode_query
 from quorate.shards.engine.access.guard import Guard, Subject
 from quorate.shards.replica.group.group_driver import GroupDriver
-from quorate.shards.replica.group.opening import name_unreachable
+from quorate.shards.replica.group.opening import format_name_unreachable
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
@@ -26,31 +26,31 @@ WAITING_MAX: Final = 10_000
 """The maximum number of ids that a node looks up at the same time."""
 
 
-class NameQuestions:
+class CatalogQueries:
     """The catalog queries that this node sends for its access checks. Every query gets an answer, which is an
     error if the group does not reply."""
 
-    __slots__ = ("_callbacks", "_next", "_send_request")
+    __slots__ = ("_callbacks", "_last_request_id", "_send_request")
 
     def __init__(self, send_request: SendRequest) -> None:
         self._send_request: Final = send_request
         self._callbacks: Final[dict[int, Callable[[bytes], object]]] = {}
-        self._next = 0
+        self._last_request_id = 0
 
-    def ask(self, group: GroupId, query: bytes, answered: Callable[[bytes], object]) -> None:
-        """Sends a query to the group's leader, and later calls ``answered`` with the answer."""
-        self._next += 1
-        self._callbacks[self._next] = answered
-        self._send_request(NodePart.ACCESS, self._next, group, query)
+    def ask(self, group: GroupId, query: bytes, callback: Callable[[bytes], object]) -> None:
+        """Sends a query to the group's leader, and later calls ``callback`` with the answer."""
+        self._last_request_id += 1
+        self._callbacks[self._last_request_id] = callback
+        self._send_request(NodePart.ACCESS, self._last_request_id, group, query)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Passes an answer to the callback that was given to :meth:`ask`."""
-        answered = self._callbacks.pop(origin.request, None)
-        if answered is not None:
-            answered(answer)
+        callback = self._callbacks.pop(origin.request, None)
+        if callback is not None:
+            callback(answer)
 
 
-class Waiting(NamedTuple):
+class WaitingRequest(NamedTuple):
     """A request that waits until its primitive's id is resolved to a name."""
 
     guard: Guard
@@ -68,30 +68,30 @@ class Subjects:
     __slots__ = ("_cluster", "_groups", "_known", "_questions", "_waiting")
 
     def __init__(
-        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: NameQuestions
+        self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: CatalogQueries
     ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._questions: Final = questions
         self._known: Final[dict[bytes, Subject]] = {}
-        self._waiting: Final[dict[bytes, list[Waiting]]] = {}
+        self._waiting: Final[dict[bytes, list[WaitingRequest]]] = {}
 
     def find(self, id: bytes) -> Subject | None:
         """Returns the namespace, type and name of the primitive ``id`` without waiting: from the cache, or
         from the catalog in a replica on this node. Returns None if neither knows the id."""
-        known = self._known.get(id)
-        if known is not None:
-            return known
+        subject = self._known.get(id)
+        if subject is not None:
+            return subject
         shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
         if shard_map is None or primitive.slot >= SLOTS:
             return None
         driver = self._groups.get(shard_map.group(primitive.slot))
         if driver is None:
             return None
-        asked = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
-        return self._learn(id, driver.applier.query(asked))
+        query = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
+        return self._cache_answer(id, driver.applier.query(query))
 
-    def _learn(self, id: bytes, answer: bytes) -> Subject | None:
+    def _cache_answer(self, id: bytes, answer: bytes) -> Subject | None:
         code, _, result = decode_answer(answer)
         if code != Code.OK:
             return None
@@ -100,46 +100,48 @@ class Subjects:
         subject = self._known[id] = Subject(*decode_name(result))
         return subject
 
-    def look_up(self, id: bytes, waiting: Waiting) -> None:
+    def look_up(self, id: bytes, waiting: WaitingRequest) -> None:
         """Asks the leader of the group that owns the primitive's name to resolve ``id``, or else any replica.
         Then resumes the waiting request, or fails it if the id is unknown or the lookup fails."""
         shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
         if shard_map is None or primitive.slot >= SLOTS:
             waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
             return
-        others = self._waiting.get(id)
-        if others is not None:
-            others.append(waiting)
+        waiters = self._waiting.get(id)
+        if waiters is not None:
+            waiters.append(waiting)
             return
         if len(self._waiting) >= WAITING_MAX:
             waiting.fail(Code.OVERLOADED, "too many requests wait for the names of primitives")
             return
         self._waiting[id] = [waiting]
-        asked = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
+        query = name_query(primitive.slot, shard_map.epoch(primitive.slot), primitive.revision)
         group = shard_map.group(primitive.slot)
-        of_any = encode_query(asked._replace(read=Read.SEQUENTIAL))
-        self._questions.ask(group, encode_query(asked), partial(self._leader_answered, id, group, of_any))
+        replica_query = encode_query(query._replace(read=Read.SEQUENTIAL))
+        self._questions.ask(
+            group, encode_query(query), partial(self._on_leader_answer, id, group, replica_query)
+        )
 
-    def _leader_answered(self, id: bytes, group: GroupId, of_any: bytes, answer: bytes) -> None:
+    def _on_leader_answer(self, id: bytes, group: GroupId, replica_query: bytes, answer: bytes) -> None:
         if answer[0] != Code.OK and answer[0] != Code.CONDITION:
-            self._questions.ask(group, of_any, partial(self._replica_answered, id, group))
+            self._questions.ask(group, replica_query, partial(self._on_replica_answer, id, group))
             return
-        found = self._learn(id, answer)
+        subject = self._cache_answer(id, answer)
         for waiting in self._waiting.pop(id):
             if not waiting.guard.is_open:
                 continue
-            if found is None:
+            if subject is None:
                 waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
             else:
                 waiting.resume()
 
-    def _replica_answered(self, id: bytes, group: GroupId, answer: bytes) -> None:
-        found = self._learn(id, answer)
+    def _on_replica_answer(self, id: bytes, group: GroupId, answer: bytes) -> None:
+        subject = self._cache_answer(id, answer)
         for waiting in self._waiting.pop(id):
             if not waiting.guard.is_open:
                 continue
             # A hidden primitive must get the same answer as an unused id.
-            if found is not None and waiting.guard.right_for(found):
+            if subject is not None and waiting.guard.right_for(subject):
                 waiting.resume()
             else:
-                waiting.fail(Code.UNAVAILABLE, name_unreachable(group))
+                waiting.fail(Code.UNAVAILABLE, format_name_unreachable(group))

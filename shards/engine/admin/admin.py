@@ -3,10 +3,10 @@
 An ADMIN frame names an operation and its arguments, and any node accepts it. The table in which the operation
 is listed decides where it runs:
 
-- ``Observation.of_this_node``: here, at once.
-- ``Observation.of_nodes`` and ``backup-cursors``: at the node that the first argument names.
-- ``GroupAdministration.operations`` and ``Observation.of_groups``: at the leader of the group that the first
-  argument names.
+- ``DashboardQueries.of_this_node``: here, at once.
+- ``DashboardQueries.of_nodes`` and ``backup-cursors``: at the node that the first argument names.
+- ``GroupAdministration.operations`` and ``DashboardQueries.of_groups``: at the leader of the group that the
+  first argument names.
 - ``ClusterAdministration.operations``: at the leader of group 0.
 
 For example, ``quorate pause`` reaches n2 while n1 leads group 0. n2 checks the caller's rights and forwards
@@ -37,7 +37,7 @@ from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
-from quorate.router.wire.frames import FrameKind, malformed
+from quorate.router.wire.frames import FrameKind, malformed_error
 from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
@@ -46,21 +46,26 @@ from quorate.shards.engine.admin.backup_admin import CURSORS, continues_transfer
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.drain_admin import check_transfer
 from quorate.shards.engine.admin.group_admin import GroupAdministration
-from quorate.shards.engine.admin.observing import Observation
+from quorate.shards.engine.admin.observing import DashboardQueries
 from quorate.shards.engine.admin.outcome import Refusal
-from quorate.shards.engine.admin.pending_requests import NAME_CHARS_SHOWN, REFUSED, UnderWay, decode_section
+from quorate.shards.engine.admin.pending_requests import (
+    NAME_CHARS_SHOWN,
+    NOT_LEADER,
+    PendingRequests,
+    decode_section,
+)
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
-REQUESTS_A_TICK_MAX: Final = 200
+REQUESTS_PER_TICK_MAX: Final = 200
 """The maximum number of admin requests that a node accepts between two ticks."""
-CHECKS_A_TICK_MAX: Final = 1000
+CHECKS_PER_TICK_MAX: Final = 1000
 """The maximum number of requests for ``CHECK_OPERATIONS`` that a node accepts between two ticks. These have
 their own limit, so that they cannot crowd out other admin requests."""
-_CHECKED: Final = encode_answer(Code.OK, 0)
-_AT_ONCE: Final = frozenset(("group", "group-transfer"))
+_READ_INDEX_OK: Final = encode_answer(Code.OK, 0)
+_WITHOUT_READ_INDEX: Final = frozenset(("group", "group-transfer"))
 """Operations that skip the ReadIndex round. They concern only the leader's own replica, and are useful while
 the group has no quorum."""
 
@@ -70,21 +75,21 @@ class Administration:
 
     __slots__ = (
         "_audit",
-        "_changes",
-        "_checks_taken",
+        "_checks_in_tick",
         "_cluster",
+        "_cluster_admin",
         "_connected",
+        "_find_denial",
+        "_group_admin",
         "_groups",
         "_next_nodes",
         "_node",
         "_now_ms",
         "_observation",
-        "_of_cluster",
-        "_of_groups",
-        "_refusal",
+        "_pending",
+        "_queued_changes",
+        "_requests_in_tick",
         "_send_request",
-        "_taken",
-        "_under_way",
     )
 
     def __init__(
@@ -97,10 +102,10 @@ class Administration:
         send_request: SendRequest,
         refusal: Callable[[Guard, str], str | None],
         audit: Callable[[Guard, int, str, list[Any], bool], None],
-        under_way: UnderWay,
+        under_way: PendingRequests,
         of_groups: GroupAdministration,
         of_cluster: ClusterAdministration,
-        observation: Observation,
+        observation: DashboardQueries,
     ) -> None:
         """``next_nodes`` returns the nodes that may lead a group which this node does not lead. ``refusal``
         returns why a client may not run an operation, or None if it may. ``audit`` passes a request to the
@@ -112,144 +117,144 @@ class Administration:
         self._connected: Final = connected_peers
         self._next_nodes: Final = next_nodes
         self._send_request: Final = send_request
-        self._refusal: Final = refusal
+        self._find_denial: Final = refusal
         self._audit: Final = audit
-        self._under_way: Final = under_way
-        self._of_groups: Final = of_groups
-        self._of_cluster: Final = of_cluster
+        self._pending: Final = under_way
+        self._group_admin: Final = of_groups
+        self._cluster_admin: Final = of_cluster
         self._observation: Final = observation
-        self._changes: Final[deque[int]] = deque()
+        self._queued_changes: Final[deque[int]] = deque()
         """The numbers of requests that wait for their turn to change the cluster."""
         self._now_ms = 0
-        self._taken = 0
+        self._requests_in_tick = 0
         """The number of requests received since the last tick, other than ``CHECK_OPERATIONS``."""
-        self._checks_taken = 0
+        self._checks_in_tick = 0
         """The number of ``CHECK_OPERATIONS`` received since the last tick."""
 
     # --- Input --------------------------------------------------------------------------------------
 
-    def frame(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
+    def on_frame(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
         """Handles a client's request. Raises ProtocolError."""
         if [type(item) for item in envelope[:2]] != [int, str] or not 0 <= envelope[0] < 1 << 64:
-            raise malformed(FrameKind.ADMIN, envelope)
+            raise malformed_error(FrameKind.ADMIN, envelope)
         self._now_ms = now_ms
         request, operation, *arguments = envelope
         origin = Origin(self._node, guard.connection, request)
-        denial = self._refusal(guard, operation)
+        denial = self._find_denial(guard, operation)
         self._audit(guard, request, operation, arguments, denial is not None)
         try:
             if denial is not None:
                 raise Refusal(denial, Code.DENIED)
-            self._count(operation)
-            if operation in self._observation.of_this_node:
-                self._under_way.reply(origin, self._observation.of_this_node[operation]())
+            self._count_and_check_limit(operation)
+            if operation in self._observation.local_handlers:
+                self._pending.reply(origin, self._observation.local_handlers[operation]())
             elif self._is_about_node(operation):
-                self._for_node(origin, operation, arguments)
+                self._route_to_node(origin, operation, arguments)
             else:
-                self._for_group(origin, guard.caller, operation, arguments)
+                self._route_to_leader(origin, guard.caller, operation, arguments)
         except Refusal as refusal:
-            self._under_way.refuse(origin, refusal)
+            self._pending.refuse(origin, refusal)
         except ProtocolError:
             raise
         except Exception as error:
-            self._under_way.fail(origin, operation, error)
+            self._pending.fail(origin, operation, error)
 
-    def ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:
-        """Sends an admin request to a group's leader on this node's own behalf. ``answered`` is called with
+    def ask(self, operation: str, arguments: list[Any], on_reply: Callable[[int, bytes], object]) -> None:
+        """Sends an admin request to a group's leader on this node's own behalf. ``on_reply`` is called with
         the reply's code and value."""
-        origin = self._under_way.add_own(answered)
+        origin = self._pending.add_own_request(on_reply)
         try:
-            self._for_group(origin, UNKNOWN_CALLER, operation, arguments)
+            self._route_to_leader(origin, UNKNOWN_CALLER, operation, arguments)
         except Refusal as refusal:
-            self._under_way.refuse(origin, refusal)
+            self._pending.refuse(origin, refusal)
 
-    def section(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+    def on_forwarded_request(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Handles a request that another node forwarded. Raises ProtocolError."""
         self._now_ms = now_ms
-        asked = decode_section(payload)
-        if [type(item) for item in asked[:3]] != [int, str, int]:
+        fields = decode_section(payload)
+        if [type(item) for item in fields[:3]] != [int, str, int]:
             raise ProtocolError("a malformed ADMIN section")
-        request, operation, group, *arguments = asked
+        request, operation, group, *arguments = fields
         origin = Origin(node, 0, request)
         try:
-            self._count(operation)
+            self._count_and_check_limit(operation)
             if self._is_about_node(operation):
                 self._run_here(origin, operation, arguments)
                 return
             driver = self._groups.all.get(GroupId(group))
             if driver is None or not driver.leads:
-                raise Refusal(REFUSED, Code.UNAVAILABLE)
-            is_about_cluster = group == SYSTEM_GROUP and operation in self._of_cluster.operations
+                raise Refusal(NOT_LEADER, Code.UNAVAILABLE)
+            is_about_cluster = group == SYSTEM_GROUP and operation in self._cluster_admin.operations
             if not is_about_cluster and not self._is_about_groups(operation):
-                raise _unknown_operation(operation)
+                raise _unknown_operation_error(operation)
             self._run(origin, driver, operation, arguments)
         except Refusal as refusal:
-            self._under_way.refuse(origin, refusal)
+            self._pending.refuse(origin, refusal)
         except ProtocolError:
             raise
         except Exception as error:
-            self._under_way.fail(origin, operation, error)
+            self._pending.fail(origin, operation, error)
 
-    def replied(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+    def on_peer_reply(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Passes on the reply to a request that this node forwarded. Raises ProtocolError."""
-        self._under_way.replied(payload)
+        self._pending.on_peer_reply(payload)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Continues the admin request that waited for ``answer``. The answer is either the result of the
         ReadIndex round that precedes the request, or the group's answer to a record that the request has
         proposed."""
-        waiting = self._under_way.find(origin.request)
-        asked = None if waiting is None else waiting.asked
-        if asked is not None and answer[0] == Code.OK and self._is_change(asked[1]):
-            self._changes.append(origin.request)
+        request = self._pending.find(origin.request)
+        deferred_call = None if request is None else request.asked
+        if deferred_call is not None and answer[0] == Code.OK and self._is_change(deferred_call[1]):
+            self._queued_changes.append(origin.request)
         else:
-            self._continue(origin.request, answer)
+            self._resume_request(origin.request, answer)
         self._run_changes()
 
-    def _continue(self, number: int, answer: bytes) -> None:
-        waiting = self._under_way.take(number)
-        if waiting is not None:
-            if waiting.asked is None:
-                self._under_way.logged(waiting, answer)
+    def _resume_request(self, number: int, answer: bytes) -> None:
+        request = self._pending.take(number)
+        if request is not None:
+            if request.asked is None:
+                self._pending.on_record_answer(request, answer)
             else:
-                self._state_checked(waiting.origin, waiting.asked, answer[0])
+                self._on_read_index(request.origin, request.asked, answer[0])
 
     def _is_change(self, operation: str) -> bool:
-        return operation in self._of_cluster.operations and operation not in READ_ONLY
+        return operation in self._cluster_admin.operations and operation not in READ_ONLY
 
     def _run_changes(self) -> None:
         """Runs queued cluster changes, each after all earlier changes are applied. Refuses them if this node
         no longer leads group 0."""
-        while self._changes:
+        while self._queued_changes:
             system = self._groups.all.get(SYSTEM_GROUP)
             is_busy = system is not None and system.leads and not system.has_applied_changes
-            if is_busy and self._under_way.find(self._changes[0]) is not None:
+            if is_busy and self._pending.find(self._queued_changes[0]) is not None:
                 return
-            self._continue(self._changes.popleft(), _CHECKED)
+            self._resume_request(self._queued_changes.popleft(), _READ_INDEX_OK)
 
     def tick(self, now_ms: int) -> None:
         """Fails requests that had no answer in time."""
         self._now_ms = now_ms
-        self._taken = self._checks_taken = 0
-        self._under_way.tick(now_ms)
+        self._requests_in_tick = self._checks_in_tick = 0
+        self._pending.tick(now_ms)
         self._run_changes()
 
-    def _count(self, operation: str) -> None:
+    def _count_and_check_limit(self, operation: str) -> None:
         if operation in CHECK_OPERATIONS:
-            self._checks_taken += 1
-            is_over_limit = self._checks_taken > CHECKS_A_TICK_MAX
+            self._checks_in_tick += 1
+            is_over_limit = self._checks_in_tick > CHECKS_PER_TICK_MAX
         else:
-            self._taken += 1
-            is_over_limit = self._taken > REQUESTS_A_TICK_MAX
+            self._requests_in_tick += 1
+            is_over_limit = self._requests_in_tick > REQUESTS_PER_TICK_MAX
         if is_over_limit:
             raise Refusal("too many administrative requests at once", Code.OVERLOADED)
 
     # --- Requests about a node ----------------------------------------------------------------------
 
     def _is_about_node(self, operation: str) -> bool:
-        return operation == CURSORS or operation in self._observation.of_nodes
+        return operation == CURSORS or operation in self._observation.node_handlers
 
-    def _for_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
+    def _route_to_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Answers a request about this node, or forwards one about another."""
         if not arguments or type(arguments[0]) is not int:
             raise Refusal(f"{operation} needs a node id")
@@ -257,31 +262,31 @@ class Administration:
         if node == self._node:
             self._run_here(origin, operation, arguments[1:])
         elif node in self._connected:
-            self._under_way.forward(self._now_ms, [node], origin, operation, arguments)
+            self._pending.forward(self._now_ms, [node], origin, operation, arguments)
         else:
             raise Refusal(f"this node is not connected to node {node}", Code.UNAVAILABLE)
 
     def _run_here(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         if operation == CURSORS:
-            self._of_groups.backups.at_node(self._now_ms, origin, arguments)
+            self._group_admin.backups.serve_cursors(self._now_ms, origin, arguments)
         else:
-            self._under_way.reply(origin, self._observation.of_nodes[operation](self._now_ms, arguments))
+            self._pending.reply(origin, self._observation.node_handlers[operation](self._now_ms, arguments))
 
     # --- Requests about a group or the cluster ------------------------------------------------------
 
     def _is_about_groups(self, operation: str) -> bool:
-        return operation in self._of_groups.operations or operation in self._observation.of_groups
+        return operation in self._group_admin.operations or operation in self._observation.group_handlers
 
-    def _for_group(self, origin: Origin, caller: Caller, operation: str, arguments: list[Any]) -> None:
+    def _route_to_leader(self, origin: Origin, caller: Caller, operation: str, arguments: list[Any]) -> None:
         """Runs a request if this node leads its group, or forwards it."""
-        if operation in self._of_cluster.access.operations:
+        if operation in self._cluster_admin.access.operations:
             # Pass on the caller's identity, which only this node knows. The leader needs it to keep
             # administrators from locking themselves out.
             arguments = [SYSTEM_GROUP, caller.user, caller.token, *arguments]
-        elif operation in self._of_cluster.operations:
+        elif operation in self._cluster_admin.operations:
             arguments = [SYSTEM_GROUP, *arguments]
         elif not self._is_about_groups(operation):
-            raise _unknown_operation(operation)
+            raise _unknown_operation_error(operation)
         if not arguments or type(arguments[0]) is not int:
             raise Refusal(f"{operation} needs a group id")
         group = GroupId(arguments[0])
@@ -294,67 +299,70 @@ class Administration:
             raise Refusal(f"there is no group {group}")
         nodes = self._next_nodes(group)
         if not nodes:
-            own = None if shard_map is None else shard_map.nodes.get(self._node)
-            name = "this node" if own is None else f"node {own.name}"
+            own_info = None if shard_map is None else shard_map.nodes.get(self._node)
+            name = "this node" if own_info is None else f"node {own_info.name}"
             raise Refusal(f"{name} cannot reach a leader of group {group}", Code.UNAVAILABLE)
-        self._under_way.forward(self._now_ms, nodes, origin, operation, arguments)
+        self._pending.forward(self._now_ms, nodes, origin, operation, arguments)
 
     def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         """Runs a request about a group that this node leads. Most requests first wait for a ReadIndex round,
         so that they see all acknowledged writes. Raises :class:`Refusal`."""
         # Later pieces of a backup read from the snapshot that piece 0 opened.
         continues_backup = operation == "backup" and continues_transfer(arguments)
-        if operation in _AT_ONCE or continues_backup:
+        if operation in _WITHOUT_READ_INDEX or continues_backup:
             self._run_now(origin, driver, operation, arguments)
             return
-        asked = driver.group, operation, arguments
-        number = self._under_way.wait(self._now_ms, origin, operation=operation, changes=0, asked=asked)
-        self._of_cluster.prepare(operation)
+        deferred_call = driver.group, operation, arguments
+        number = self._pending.wait(self._now_ms, origin, operation=operation, changes=0, asked=deferred_call)
+        self._cluster_admin.prepare(operation)
         driver.reads.check_state(Origin(self._node, NodePart.ADMIN, number))
         self._groups.touch(driver)
 
-    def _state_checked(self, origin: Origin, asked: tuple[GroupId, str, list[Any]], code: int) -> None:
-        """Runs or refuses an admin request after its ReadIndex round. ``asked`` is the request's (group,
-        operation, arguments). ``code`` is OK if the round confirmed that this node's state is current."""
-        group, operation, arguments = asked
+    def _on_read_index(
+        self, origin: Origin, deferred_call: tuple[GroupId, str, list[Any]], code: int
+    ) -> None:
+        """Runs or refuses an admin request after its ReadIndex round. ``deferred_call`` is the request's
+        (group, operation, arguments). ``code`` is OK if the round confirmed that this node's state is
+        current."""
+        group, operation, arguments = deferred_call
         driver = self._groups.all.get(group)
         try:
             if code != Code.OK or driver is None or not driver.leads:
-                raise Refusal(REFUSED, Code.UNAVAILABLE)
+                raise Refusal(NOT_LEADER, Code.UNAVAILABLE)
             self._run_now(origin, driver, operation, arguments)
         except Refusal as refusal:
-            self._under_way.refuse(origin, refusal)
+            self._pending.refuse(origin, refusal)
         except Exception as error:
-            self._under_way.fail(origin, operation, error)
+            self._pending.fail(origin, operation, error)
 
     def _run_now(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         if operation == "group-transfer" and self._cluster.state is not None:
             check_transfer(self._cluster.state, arguments)
-        if operation in self._of_groups.operations:
-            self._of_groups.run(self._now_ms, origin, driver, operation, arguments)
-        elif operation in self._of_cluster.operations:
-            self._for_cluster(origin, operation, arguments)
+        if operation in self._group_admin.operations:
+            self._group_admin.run(self._now_ms, origin, driver, operation, arguments)
+        elif operation in self._cluster_admin.operations:
+            self._run_cluster_request(origin, operation, arguments)
         else:
-            self._under_way.reply(
-                origin, self._observation.of_groups[operation](self._now_ms, driver, arguments)
+            self._pending.reply(
+                origin, self._observation.group_handlers[operation](self._now_ms, driver, arguments)
             )
 
-    def _for_cluster(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
+    def _run_cluster_request(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
         """Runs an admin request about the cluster, on the leader of group 0. If the request changes
         something, this proposes its records to group 0, and the answer follows once the last record is
         applied."""
-        outcome = self._of_cluster.run(self._now_ms, operation, arguments)
+        outcome = self._cluster_admin.run(self._now_ms, operation, arguments)
         if not outcome.records:
-            self._under_way.reply(origin, outcome.value)
+            self._pending.reply(origin, outcome.value)
             return
         value = encode_value(outcome.value)
-        number = self._under_way.wait(self._now_ms, origin, value, changes=len(outcome.records))
-        *others, last = outcome.records
+        number = self._pending.wait(self._now_ms, origin, value, changes=len(outcome.records))
+        *earlier_records, last = outcome.records
         # Records are logged in order, so if the last one is applied, the others are too.
-        for record in others:
+        for record in earlier_records:
             self._send_request(NodePart.ADMIN, 0, SYSTEM_GROUP, record)
         self._send_request(NodePart.ADMIN, number, SYSTEM_GROUP, last)
 
 
-def _unknown_operation(operation: str) -> Refusal:
+def _unknown_operation_error(operation: str) -> Refusal:
     return Refusal(f"there is no operation {operation[:NAME_CHARS_SHOWN]!r}")

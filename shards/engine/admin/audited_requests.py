@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.engine.access.audit import Audit, Outcome, outcome_of, target_of
+from quorate.shards.engine.access.audit import Audit, Outcome, format_target, outcome_of
 from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
 OPERATION_CHARS_MAX: Final = 40
-_USER_AT: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}
+_USER_ARGUMENT_INDEX: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}
 """For each operation that takes a user name: the index of that argument."""
 
 
@@ -36,14 +36,14 @@ class AuditedRequests:
     Backups are audited too, since they read all data. A backup takes many requests, but gets only one
     line."""
 
-    __slots__ = ("_audit", "_cluster", "_saving", "_under_way")
+    __slots__ = ("_audit", "_backup_groups", "_cluster", "_pending")
 
     def __init__(self, cluster: KnownCluster, audit: Audit) -> None:
         self._cluster: Final = cluster
         self._audit: Final = audit
-        self._under_way: Final[dict[tuple[int, int], _Request]] = {}
+        self._pending: Final[dict[tuple[int, int], _Request]] = {}
         """The unanswered requests, by connection and request number."""
-        self._saving: Final[dict[int, set[int]]] = {}
+        self._backup_groups: Final[dict[int, set[int]]] = {}
         """For each connection whose backup is already in the audit log: the groups that it has begun to read.
         If the connection starts one of these groups again, that counts as a new backup."""
 
@@ -53,65 +53,77 @@ class AuditedRequests:
         """Starts tracking a request that has arrived. ``is_refused`` is true if its user lacks the right for
         it. A refused request is audited even if it is read-only."""
         connection = guard.connection
-        begun = _begun_group(arguments) if operation == "backup" else None
-        may_begin_backup = operation == "backup" and (begun is not None or connection not in self._saving)
+        started_group = _find_started_group(arguments) if operation == "backup" else None
+        may_begin_backup = operation == "backup" and (
+            started_group is not None or connection not in self._backup_groups
+        )
         if operation in READ_ONLY and not (is_refused or may_begin_backup):
             return
-        self._end(connection, request, Outcome.UNKNOWN, "its number was used again")
-        target = target_of(operation, arguments, self._node_name)
-        unknown, nameless = "", target
-        at, state = _USER_AT.get(operation, len(arguments)), self._cluster.state
-        if at < len(arguments) and (state is None or str(arguments[at]) not in state.access.users):
-            unknown = str(arguments[at])
-            nameless = target_of(operation, [*arguments[:at], "?", *arguments[at + 1 :]], self._node_name)
-        self._under_way[connection, request] = _Request(
+        self._write_outcome(connection, request, Outcome.UNKNOWN, "its number was used again")
+        target = format_target(operation, arguments, self._node_name)
+        unknown_user, redacted_target = "", target
+        user_index, state = _USER_ARGUMENT_INDEX.get(operation, len(arguments)), self._cluster.state
+        if user_index < len(arguments) and (
+            state is None or str(arguments[user_index]) not in state.access.users
+        ):
+            unknown_user = str(arguments[user_index])
+            redacted_target = format_target(
+                operation, [*arguments[:user_index], "?", *arguments[user_index + 1 :]], self._node_name
+            )
+        self._pending[connection, request] = _Request(
             guard,
             operation[:OPERATION_CHARS_MAX],
             target,
-            unknown,
-            nameless,
+            unknown_user,
+            redacted_target,
             is_refused=is_refused,
-            begun=begun,
+            begun=started_group,
         )
 
-    def answered(self, connection: int, request: int, code: int, text: str) -> None:
+    def on_reply(self, connection: int, request: int, code: int, text: str) -> None:
         """Writes a request's outcome to the audit log. Ignores requests that are not tracked."""
-        if self._under_way:
-            self._end(connection, request, outcome_of(code), text)
+        if self._pending:
+            self._write_outcome(connection, request, outcome_of(code), text)
 
-    def closed(self, connection: int) -> None:
+    def on_connection_closed(self, connection: int) -> None:
         """Drops the state of the backup that a closed connection was taking. The connection's unanswered
         requests are still audited when they end."""
-        self._saving.pop(connection, None)
+        self._backup_groups.pop(connection, None)
 
-    def _end(self, connection: int, request: int, outcome: str, reason: str) -> None:
-        tracked = self._under_way.pop((connection, request), None)
+    def _write_outcome(self, connection: int, request: int, outcome: str, reason: str) -> None:
+        tracked = self._pending.pop((connection, request), None)
         if tracked is not None:
-            guard, operation, target, unknown, nameless, is_refused, begun = tracked
-            if operation == "backup" and not is_refused and self._has_line(guard, begun, outcome):
+            guard, operation, target, unknown_user, redacted_target, is_refused, started_group = tracked
+            if (
+                operation == "backup"
+                and not is_refused
+                and self._is_backup_audited(guard, started_group, outcome)
+            ):
                 return
-            if unknown and not (operation == "user-set" and outcome == Outcome.DONE):
-                target = nameless
-                reason = reason.replace(f"no user {unknown}", "no such user").replace(repr(unknown), "?")
+            if unknown_user and not (operation == "user-set" and outcome == Outcome.DONE):
+                target = redacted_target
+                reason = reason.replace(f"no user {unknown_user}", "no such user").replace(
+                    repr(unknown_user), "?"
+                )
             self._audit.note(guard.caller, operation, target, outcome, reason)
 
-    def _has_line(self, guard: Guard, begun: int | None, outcome: str) -> bool:
+    def _is_backup_audited(self, guard: Guard, started_group: int | None, outcome: str) -> bool:
         """Returns whether a ``backup`` request belongs to a backup that is already in the audit log. A backup
         takes many requests, but gets one line.
 
-        ``begun`` is the group that the request starts to read, or None if it continues one. The group is
-        remembered if ``outcome`` is a success. A connection that starts the same group again has begun a new
-        backup.
+        ``started_group`` is the group that the request starts to read, or None if it continues one. The group
+        is remembered if ``outcome`` is a success. A connection that starts the same group again has begun a
+        new backup.
         """
-        groups = self._saving.get(guard.connection)
-        read: set[int] = set()
-        if begun is not None and outcome == Outcome.DONE:
-            read.add(begun)
-        if groups is not None and begun not in groups:
-            groups.update(read)
+        groups = self._backup_groups.get(guard.connection)
+        new_groups: set[int] = set()
+        if started_group is not None and outcome == Outcome.DONE:
+            new_groups.add(started_group)
+        if groups is not None and started_group not in groups:
+            groups.update(new_groups)
             return True
         if outcome == Outcome.DONE and guard.is_open:
-            self._saving[guard.connection] = read
+            self._backup_groups[guard.connection] = new_groups
         return False
 
     def _node_name(self, node: int) -> str:
@@ -120,7 +132,7 @@ class AuditedRequests:
         return f"node {node}" if info is None else info.name
 
 
-def _begun_group(arguments: list[Any]) -> int | None:
+def _find_started_group(arguments: list[Any]) -> int | None:
     """Returns the id of the group that a ``backup`` request with these arguments starts to read. Returns None
     if the request opens no cursor."""
     if [type(argument) for argument in arguments[:2]] == [int, int] and arguments[2:3] in ([0], ["open"]):

@@ -10,7 +10,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import Close, encode_close
 from quorate.router.wire.answers import Follower, GroupReport, Registration, SessionPage
-from quorate.shards.engine.access.holds import HOLDS_A_PAGE
+from quorate.shards.engine.access.holds import HOLDS_PER_PAGE
 from quorate.shards.engine.admin.backup_admin import BackupAdministration
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.engine.admin.pending_requests import Value
@@ -19,7 +19,7 @@ from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.messages.outbox import Outbox
 
-PAGE_SESSIONS: Final = 50
+SESSIONS_PER_PAGE: Final = 50
 NAMES_COUNTED_MAX: Final = 1000
 HOLDINGS_COUNTED_MAX: Final = 1000
 
@@ -28,13 +28,13 @@ class GroupAdministration:
     """Serves requests about groups that this node leads."""
 
     __slots__ = (
-        "_answered_later",
+        "_deferred_handlers",
+        "_immediate_handlers",
         "_node",
         "_now_ms",
         "_outbox",
         "_reply",
         "_touch",
-        "_values",
         "_wait",
         "backups",
         "operations",
@@ -59,32 +59,32 @@ class GroupAdministration:
         self._wait: Final = wait
         self._reply: Final = reply
         self._now_ms = 0
-        self._values: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
-            "group": self._group,
+        self._immediate_handlers: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
+            "group": self._describe_group,
             "group-transfer": self._transfer,
-            "sessions": self._sessions,
-            "session": self._session,
-            "session-holds": self._holds,
+            "sessions": self._list_sessions,
+            "session": self._list_registrations,
+            "session-holds": self._list_held_primitives,
         }
-        self._answered_later: Final[dict[str, Callable[[Origin, GroupDriver, list[Any]], None]]] = {
+        self._deferred_handlers: Final[dict[str, Callable[[Origin, GroupDriver, list[Any]], None]]] = {
             "session-end": self._end_session,
             "backup": self._backup,
         }
         """The handlers of operations that reply later, because they must first log an entry or read from the
         store."""
-        self.operations: Final = frozenset((*self._values, *self._answered_later))
+        self.operations: Final = frozenset((*self._immediate_handlers, *self._deferred_handlers))
 
     def run(
         self, now_ms: int, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]
     ) -> None:
         """Serves a request. ``arguments`` excludes the leading group id. Raises :class:`Refusal`."""
         self._now_ms = now_ms
-        if operation in self._answered_later:
-            self._answered_later[operation](origin, driver, arguments)
+        if operation in self._deferred_handlers:
+            self._deferred_handlers[operation](origin, driver, arguments)
         else:
-            self._reply(origin, self._values[operation](driver, arguments))
+            self._reply(origin, self._immediate_handlers[operation](driver, arguments))
 
-    def _group(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _describe_group(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Serves the admin request ``group``, which has no arguments. Describes the group as its leader sees
         it."""
         return describe_replica(driver)
@@ -95,12 +95,14 @@ class GroupAdministration:
         group."""
         if [type(item) for item in arguments] != [int]:
             raise Refusal("a leadership transfer needs a node id")
-        to = [replica for replica, node in driver.leadership.nodes.items() if node == arguments[0]]
+        target_replicas = [
+            replica for replica, node in driver.leadership.nodes.items() if node == arguments[0]
+        ]
         membership = driver.replica.membership
-        if not to or to[0] not in membership.incoming:
+        if not target_replicas or target_replicas[0] not in membership.incoming:
             text = f"node {arguments[0]} has no voting replica of group {driver.group}"
             raise Refusal(text)
-        if to[0] == driver.replica.id:
+        if target_replicas[0] == driver.replica.id:
             return False
         if not driver.transfer(NodeId(arguments[0])):
             text = (
@@ -112,30 +114,30 @@ class GroupAdministration:
         return True
 
     def _backup(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
-        self.backups.at_leader(self._now_ms, origin, driver, arguments)
+        self.backups.serve_backup(self._now_ms, origin, driver, arguments)
 
     # --- Sessions -----------------------------------------------------------------------------------
 
-    def _sessions(self, driver: GroupDriver, arguments: list[Any]) -> SessionPage:
+    def _list_sessions(self, driver: GroupDriver, arguments: list[Any]) -> SessionPage:
         """Serves the admin request ``sessions`` with the arguments ``[session number]``. Lists one page of
         the group's sessions in the order of their session numbers, starting after the given number. The
         answer's field ``behind`` is the argument for the next page, or None after the last page."""
         if [type(item) for item in arguments] != [int]:
             raise Refusal("a list of sessions needs the number to continue behind")
-        page = list(islice(driver.applier.inspection.sessions_behind(arguments[0]), PAGE_SESSIONS + 1))
-        following = page[PAGE_SESSIONS - 1] if len(page) > PAGE_SESSIONS else None
+        page = list(islice(driver.applier.inspection.sessions_after(arguments[0]), SESSIONS_PER_PAGE + 1))
+        next_cursor = page[SESSIONS_PER_PAGE - 1] if len(page) > SESSIONS_PER_PAGE else None
         return {
-            "sessions": [self._describe_session(driver, number) for number in page[:PAGE_SESSIONS]],
-            "behind": following,
+            "sessions": [self._describe_session(driver, number) for number in page[:SESSIONS_PER_PAGE]],
+            "behind": next_cursor,
         }
 
-    def _session(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _list_registrations(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Serves the admin request ``session`` with the arguments ``[session id]``. Lists the session's
         registrations in the group. There can be several, since a slot that moves here from another group
         brings its registrations along."""
         return [self._describe_session(driver, number) for number in _find_session(driver, arguments)]
 
-    def _holds(self, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _list_held_primitives(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Lists the ids of the primitives in which a session holds or waits for something.
 
         ``[session id]`` returns only the first page. ``[session id, start]`` returns a page and the next
@@ -146,8 +148,8 @@ class GroupAdministration:
         registrations = _find_session(driver, arguments[:1] if is_paged else arguments)
         numbers = [number for number in registrations if not driver.leases.is_closing(number)]
         start = arguments[1] if is_paged else b""
-        ids, following = driver.applier.inspection.held(numbers, start, HOLDS_A_PAGE)
-        return [ids, following] if is_paged else ids
+        ids, next_start = driver.applier.inspection.held(numbers, start, HOLDS_PER_PAGE)
+        return [ids, next_start] if is_paged else ids
 
     def _describe_session(self, driver: GroupDriver, number: int) -> Registration:
         session = driver.applier.session(number)
@@ -160,8 +162,8 @@ class GroupAdministration:
             "timeout_ms": session.timeout_ms,
             "heard_ms_ago": max(0, self._now_ms - driver.leases.heard_ms(number)),
             "ending": driver.leases.is_expiring(number),
-            "holdings": driver.applier.inspection.holdings(number, HOLDINGS_COUNTED_MAX),
-            "waiting": driver.applier.inspection.waiting(number),
+            "holdings": driver.applier.inspection.count_holdings(number, HOLDINGS_COUNTED_MAX),
+            "waiting": driver.applier.inspection.count_waiting(number),
         }
 
     def _end_session(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
@@ -173,8 +175,8 @@ class GroupAdministration:
             self._reply(origin, False)
             return
         record = Close(arguments[0], numbers[0])
-        logged = Origin(self._node, NodePart.ADMIN, self._wait(self._now_ms, origin))
-        driver.intake.propose(encode_close(record), record, logged, self._outbox)
+        record_origin = Origin(self._node, NodePart.ADMIN, self._wait(self._now_ms, origin))
+        driver.intake.propose(encode_close(record), record, record_origin, self._outbox)
         self._touch(driver)
 
 
@@ -189,7 +191,7 @@ def _find_session(driver: GroupDriver, arguments: list[Any]) -> list[int]:
 def describe_replica(driver: GroupDriver) -> GroupReport:
     """Describes a replica on this node. Values that only a leader knows are None at followers."""
     status, applier = driver.replica.status(), driver.applier
-    names, more = applier.inspection.count_names(NAMES_COUNTED_MAX)
+    names, has_more = applier.inspection.count_names(NAMES_COUNTED_MAX)
     replicas: list[Follower] = [
         {"replica": replica, "node": node, "match": status.match.get(replica)}
         for replica, node in sorted(driver.leadership.nodes.items())
@@ -209,7 +211,7 @@ def describe_replica(driver: GroupDriver) -> GroupReport:
         "needs_snapshot": list(status.snapshot_needed),
         "sessions": len(applier.session_table.alive),
         "primitives": names,
-        "more_primitives": more,
+        "more_primitives": has_more,
         "overlay_bytes": applier.overlay_bytes,
         "cache_bytes": applier.cache_bytes,
     }

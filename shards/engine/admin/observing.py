@@ -13,7 +13,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.partitions.catalog import decode_name, name_query
-from quorate.primitives.registry import names
+from quorate.primitives.registry import names_by_number
 from quorate.primitives.wire.codec import decode_key
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision
 from quorate.primitives.wire.records import decode_answer
@@ -32,14 +32,14 @@ from quorate.router.wire.answers import (
 from quorate.router.wire.status import NodeStatus
 from quorate.shards.engine.access.clients import Clients
 from quorate.shards.engine.admin.group_admin import describe_replica
-from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS, Refusal, check_types
+from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS, Refusal, check_types
 from quorate.shards.engine.admin.pending_requests import Value
 from quorate.shards.engine.admin.queues import list_queues, list_running
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.surroundings import Process
 from quorate.shards.replica.system.access import Access, digest_of
 from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.telemetry.busiest import Sampled
+from quorate.shards.replica.telemetry.busiest import CallSample
 
 CLAIMS_MAX: Final = 100
 """The maximum number of holders and waiters that an answer lists for one partition."""
@@ -59,25 +59,25 @@ PRIMITIVE: Final = struct.Struct(">HQH")
 partitions (0 if it is not partitioned)."""
 
 
-class Observation:
+class DashboardQueries:
     """Answers the read-only admin requests of dashboards: a node's condition and load, the sessions that hold
     or await locks and other grants, and the names of primitives."""
 
     __slots__ = (
+        "_access_digest",
         "_boot_id",
         "_clients",
         "_cluster",
         "_connected_peers",
-        "_digest",
         "_groups",
         "_journal",
         "_note_cut",
         "_process",
-        "_sampled",
+        "_sample_calls",
         "_status",
-        "of_groups",
-        "of_nodes",
-        "of_this_node",
+        "group_handlers",
+        "local_handlers",
+        "node_handlers",
     )
 
     def __init__(
@@ -89,7 +89,7 @@ class Observation:
         process: Process,
         status: Callable[[], NodeStatus],
         journal: Callable[[int, int], JournalPage],
-        busiest: Callable[[int], tuple[dict[Sampled, int], float]],
+        busiest: Callable[[int], tuple[dict[CallSample, int], float]],
         *,
         connected_peers: Iterable[NodeId],
         note_cut: Callable[[int, NodeId], object],
@@ -107,35 +107,35 @@ class Observation:
         self._process: Final = process
         self._status: Final = status
         self._journal: Final = journal
-        self._sampled: Final = busiest
-        self._digest: tuple[Access | None, bytes] = None, b""
-        self.of_this_node: Final[dict[str, Callable[[], Value]]] = {
-            "replicas": self._replicas,
+        self._sample_calls: Final = busiest
+        self._access_digest: tuple[Access | None, bytes] = None, b""
+        self.local_handlers: Final[dict[str, Callable[[], Value]]] = {
+            "replicas": self._describe_replicas,
             "report": process.report,
         }
         """The handlers of operations that always run on the node that receives them, by operation name."""
-        self.of_nodes: Final[dict[str, Callable[[int, list[Any]], Value]]] = {
+        self.node_handlers: Final[dict[str, Callable[[int, list[Any]], Value]]] = {
             "observe": self._observe,
             "clients": self._describe_clients,
-            "use": self._use,
-            "busiest": self._busiest,
-            "view": self._view,
+            "use": self._measure_usage,
+            "busiest": self._list_busiest,
+            "view": self._describe_view,
         }
         """The handlers of operations that run on a named node, by operation name. Each takes the time, and
         the arguments after the node id."""
-        self.of_groups: Final[dict[str, Callable[[int, GroupDriver, list[Any]], Value]]] = {
-            "contended": self._contended,
-            "claims": self._claims,
-            "held": self._held,
-            "name": self._name,
-            "namespaces": self._namespaces,
+        self.group_handlers: Final[dict[str, Callable[[int, GroupDriver, list[Any]], Value]]] = {
+            "contended": self._list_contended,
+            "claims": self._list_claims,
+            "held": self._list_held,
+            "name": self._look_up_name,
+            "namespaces": self._count_namespaces,
             "queues": self._list_queues,
             "running": self._list_running,
         }
         """The handlers of operations that run on a group's leader, by operation name. Each takes the time,
         the group's driver, and the arguments after the group id."""
 
-    def _replicas(self) -> list[GroupReport]:
+    def _describe_replicas(self) -> list[GroupReport]:
         """Describes the replicas on this node."""
         return [describe_replica(driver) for _, driver in sorted(self._groups.items())]
 
@@ -144,7 +144,7 @@ class Observation:
         node's status, the condition of its process, and the recent events, such as lost connections, that the
         caller has not seen. The arguments come from the caller's previous answer, and identify the last event
         in it. If the node has restarted since, it returns all recent events."""
-        _check(arguments, [str, int])
+        _check_arguments(arguments, [str, int])
         boot = self._boot_id.hex()
         waiting = [
             [int(group), count]
@@ -162,17 +162,17 @@ class Observation:
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:
         """Serves the admin request ``clients`` with the arguments ``[session id, …]``. Returns the clients of
         these sessions that are connected to the node, by session id in hexadecimal digits."""
-        _check(arguments, [bytes] * len(arguments))
-        wanted = set(arguments[:SESSIONS_MAX])
+        _check_arguments(arguments, [bytes] * len(arguments))
+        session_ids = set(arguments[:SESSIONS_MAX])
         clients: dict[str, SessionClient] = {}
         for connection, session in self._clients.sessions.items():
-            if session in wanted:
+            if session in session_ids:
                 caller = self._clients.caller(connection)
                 name = self._clients.name_of(connection)
                 clients[session.hex()] = {"name": name, "host": caller.address, "user": caller.user}
         return clients
 
-    def _use(self, now_ms: int, arguments: list[Any]) -> Value:
+    def _measure_usage(self, now_ms: int, arguments: list[Any]) -> Value:
         """Serves the admin request ``use`` with the arguments ``[renew, primitives]``. Returns this node's
         share of what some primitives use, so that the leader of group 0 can enforce quotas. ``primitives``
         has each primitive's id and number of partitions, packed as :data:`PRIMITIVE`.
@@ -182,13 +182,13 @@ class Observation:
         progress; see ``shards/node/namespace_use.py``. If ``renew`` is true, partitions that may have changed
         are counted again.
         """
-        _check(arguments, [bool, bytes])
+        _check_arguments(arguments, [bool, bytes])
         renew, primitives = arguments
         if len(primitives) % PRIMITIVE.size:
-            raise Refusal(OTHER_ARGUMENTS)
+            raise Refusal(WRONG_ARGUMENTS)
         return dict(self._process.use_of(primitives, renew))
 
-    def _view(self, now_ms: int, arguments: list[Any]) -> Value:
+    def _describe_view(self, now_ms: int, arguments: list[Any]) -> Value:
         """Serves the admin request ``view`` with the arguments
         ``[asking node, whether the asking node should not lead]``. Answers a peer that looks for broken
         network links; see ``shards/node/cut_links.py``.
@@ -197,32 +197,34 @@ class Observation:
         on, and a hash of the users and rights that it knows. If the second argument is true, this node does
         not transfer any leadership back to the asking node for a while.
         """
-        _check(arguments, [int, bool])
-        state, asking = self._cluster.state, NodeId(arguments[0])
+        _check_arguments(arguments, [int, bool])
+        state, asking_node = self._cluster.state, NodeId(arguments[0])
         if state is None:
             raise Refusal("the cluster has not formed yet")
-        if arguments[1] and asking in state.members:
-            self._note_cut(now_ms, asking)
-        if self._digest[0] is not state.access:
-            self._digest = state.access, digest_of(state.access)
+        if arguments[1] and asking_node in state.members:
+            self._note_cut(now_ms, asking_node)
+        if self._access_digest[0] is not state.access:
+            self._access_digest = state.access, digest_of(state.access)
         return {
             "reached": list(self._connected_peers),
             "version": state.shard_map.version,
             "is_on": state.access.is_on,
-            "access": self._digest[1],
+            "access": self._access_digest[1],
         }
 
-    def _busiest(self, now_ms: int, arguments: list[Any]) -> Busiest:
+    def _list_busiest(self, now_ms: int, arguments: list[Any]) -> Busiest:
         """Serves the admin request ``busiest``, which has no arguments. Returns the primitives, the keys and
         the sessions with the highest recent call rates on this node."""
-        _check(arguments, [])
-        samples, span_s = self._sampled(now_ms * 1000)
+        _check_arguments(arguments, [])
+        samples, span_s = self._sample_calls(now_ms * 1000)
         primitives: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
         keys: Counter[tuple[int, PrimitiveId, bytes]] = Counter()
         sessions: Counter[bytes] = Counter()
         groups: dict[PrimitiveId, set[GroupId]] = {}
         for sample, count in samples.items():
-            if sample.type in names():  # Other calls go to the catalog of names, not to a primitive.
+            if (
+                sample.type in names_by_number()
+            ):  # Other calls go to the catalog of names, not to a primitive.
                 primitives[sample.type, sample.primitive, b""] += count
                 groups.setdefault(sample.primitive, set()).add(sample.group)
                 if sample.key:
@@ -231,111 +233,115 @@ class Observation:
             if session:
                 sessions[session] += count
 
-        def listed(counted: Counter[tuple[int, PrimitiveId, bytes]]) -> list[BusyPrimitive]:
+        def list_top(call_counts: Counter[tuple[int, PrimitiveId, bytes]]) -> list[BusyPrimitive]:
             return [
                 {
                     "id": list(primitive),
-                    "name": self._name_in(groups[primitive], primitive),
-                    "type": names()[type_],
-                    "key": _key(key),
+                    "name": self._find_name_in_groups(groups[primitive], primitive),
+                    "type": names_by_number()[type_],
+                    "key": _format_key(key),
                     "calls_s": round(count / span_s, 1),
                 }
-                for (type_, primitive, key), count in counted.most_common(BUSIEST_MAX)
+                for (type_, primitive, key), count in call_counts.most_common(BUSIEST_MAX)
             ]
 
         return {
-            "primitives": listed(primitives),
-            "keys": listed(keys),
+            "primitives": list_top(primitives),
+            "keys": list_top(keys),
             "sessions": [
                 {"session": session.hex(), "calls_s": round(count / span_s, 1)}
                 for session, count in sessions.most_common(BUSIEST_MAX)
             ],
         }
 
-    def _name_in(self, groups: Iterable[GroupId], primitive: PrimitiveId) -> list[str] | None:
+    def _find_name_in_groups(self, groups: Iterable[GroupId], primitive: PrimitiveId) -> list[str] | None:
         """Returns a primitive's namespace and name, if this node's replica of one of ``groups`` has its
         catalog entry; otherwise None."""
         drivers = (self._groups.get(group) for group in groups)
         candidates = (self._name_of(driver, primitive) for driver in drivers if driver is not None)
         return next((name for name in candidates if name is not None), None)
 
-    def _contended(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
+    def _list_contended(
+        self, now_ms: int, driver: GroupDriver, arguments: list[Any]
+    ) -> list[ClaimedPartition]:
         """Serves the admin request ``contended``, which has no arguments. Lists the group's partitions in
         which a session waits, for example for a lock. Each comes with the sessions that wait there, and the
         sessions that hold a grant."""
-        _check(arguments, [])
+        _check_arguments(arguments, [])
         inspection = driver.applier.inspection
         partitions = [
-            self._describe(driver, target)
-            for target in inspection.waited_for(driver.applying.waiters.places(), CONTENDED_MAX)
+            self._describe_partition(driver, target)
+            for target in inspection.list_held_partitions(
+                driver.applying.waiters.iter_session_slots(), CONTENDED_MAX
+            )
         ]
         return [partition for partition in partitions if any(claim["waits"] for claim in partition["claims"])]
 
-    def _held(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
-        """Serves the admin request ``held`` with the arguments ``[session id]``. Lists the group's partitions
-        in which the session holds or awaits a grant, such as a lock."""
-        _check(arguments, [bytes])
-        held = driver.applier.inspection.held_by(arguments[0], CONTENDED_MAX)
-        return [self._describe(driver, target) for target in held]
+    def _list_held(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
+        """Serves the admin request ``targets`` with the arguments ``[session id]``. Lists the group's
+        partitions in which the session holds or awaits a grant, such as a lock."""
+        _check_arguments(arguments, [bytes])
+        targets = driver.applier.inspection.list_held_by(arguments[0], CONTENDED_MAX)
+        return [self._describe_partition(driver, target) for target in targets]
 
-    def _describe(self, driver: GroupDriver, target: Target) -> ClaimedPartition:
+    def _describe_partition(self, driver: GroupDriver, target: Target) -> ClaimedPartition:
         slot, primitive, partition = target
         inspection = driver.applier.inspection
         return {
             "slot": slot,
             "id": list(primitive),
             "partition": partition,
-            "type": names().get(inspection.type_of(target), ""),
+            "type": names_by_number().get(inspection.type_of(target), ""),
             "name": self._name_of(driver, primitive),
-            "claims": self._listed(driver, target),
+            "claims": self._describe_claims(driver, target),
         }
 
-    def _claims(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
+    def _list_claims(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[Claim]:
         """Serves the admin request ``claims`` with the arguments ``[partition's slot, id slot, id revision,
         partition number]``. Lists the sessions that hold or await a grant, such as a lock, in one partition.
         The two middle arguments together are the primitive's id."""
-        _check(arguments, [int] * 4)
-        slot, place, revision, partition = arguments
-        return self._listed(driver, (slot, PrimitiveId(place, Revision(revision)), partition))
+        _check_arguments(arguments, [int] * 4)
+        slot, id_slot, revision, partition = arguments
+        return self._describe_claims(driver, (slot, PrimitiveId(id_slot, Revision(revision)), partition))
 
-    def _listed(self, driver: GroupDriver, target: Target) -> list[Claim]:
+    def _describe_claims(self, driver: GroupDriver, target: Target) -> list[Claim]:
         return [
             {
                 "session": session.hex(),
                 "waits": claim.waits,
                 "what": claim.what,
-                "key": _key(claim.key),
+                "key": _format_key(claim.key),
                 "number": claim.number,
             }
             for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)
         ]
 
-    def _name(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[str]:
+    def _look_up_name(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[str]:
         """Serves the admin request ``name`` with the arguments ``[slot, revision]``. Returns the namespace
         and name of the primitive with this id, or an empty list if this group's catalog does not have it."""
-        _check(arguments, [int] * 2)
+        _check_arguments(arguments, [int] * 2)
         slot, revision = arguments
         return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
 
-    def _namespaces(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> Value:
+    def _count_namespaces(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Serves the admin request ``namespaces`` with the arguments ``[cursor]``. Counts the primitives of
         each namespace in one page of the group's catalog. Returns the counts as ``namespaces``, and the
-        cursor of the next page as ``following``."""
-        _check(arguments, [bytes])
+        cursor of the next page as ``next_cursor``."""
+        _check_arguments(arguments, [bytes])
         inspection = driver.applier.inspection
-        counted, following = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)
-        return {"namespaces": counted, "following": following}
+        counts, next_cursor = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)
+        return {"namespaces": counts, "following": next_cursor}
 
     def _list_queues(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> QueuePage:
         """Serves the admin request ``queues`` with the arguments ``[cursor]``. Returns one page of statistics
         about the group's work queues, queues and logs."""
-        _check(arguments, [bytes])
+        _check_arguments(arguments, [bytes])
         return list_queues(driver, now_ms, arguments[0])
 
     def _list_running(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> RunningPage:
         """Serves the admin request ``running`` with the arguments ``[id slot, id revision, cursor]``. Returns
         one page of the tasks that workers have taken from the work queue with this id."""
-        _check(arguments, [int, int, bytes])
+        _check_arguments(arguments, [int, int, bytes])
         slot, revision, start = arguments
         return list_running(driver, now_ms, (slot, PrimitiveId(slot, Revision(revision)), 0), start)
 
@@ -351,13 +357,13 @@ class Observation:
         return [namespace, name]
 
 
-def _check(arguments: list[Any], types: list[type]) -> None:
+def _check_arguments(arguments: list[Any], types: list[type]) -> None:
     check_types(arguments, types)
     if any(type(argument) is int and argument < 0 for argument in arguments):
-        raise Refusal(OTHER_ARGUMENTS)
+        raise Refusal(WRONG_ARGUMENTS)
 
 
-def _key(key: bytes) -> str:
+def _format_key(key: bytes) -> str:
     """Decodes a map's key for display, and truncates it to ``_KEY_CHARS_MAX`` characters."""
     if not key:
         return ""

@@ -20,22 +20,24 @@ from quorate.shards.engine.access.holds import CHECK_OPERATIONS
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import Origin, SendToPeer
-from quorate.shards.replica.messages.request_faults import contain
-from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.messages.request_faults import contain_request_error
+from quorate.shards.replica.messages.wire import SectionKind, encode_section
 
 WAIT_MS: Final = 5000
-UNDER_WAY_MAX: Final = 256
+PENDING_MAX: Final = 256
 """The maximum number of pending admin requests at a node."""
-CHECKS_UNDER_WAY_MAX: Final = 4096
+PENDING_CHECKS_MAX: Final = 4096
 """The maximum number of pending requests for ``CHECK_OPERATIONS``. These have their own limit, so that they
 cannot crowd out other admin requests."""
 NAME_CHARS_SHOWN: Final = 40
 TEXT_CHARS_MAX: Final = 1000
 """The error text in another node's reply is truncated to this length."""
-REFUSED: Final = "this node does not lead the group"
+NOT_LEADER: Final = "this node does not lead the group"
 """Never change this text: the forwarding node matches it to know that it may try the next node."""
 UNANSWERED: Final = "the group's leader did not answer"
-UNKNOWN: Final = "the group's leader did not answer in time; the change may or may not have taken effect"
+OUTCOME_UNKNOWN: Final = (
+    "the group's leader did not answer in time; the change may or may not have taken effect"
+)
 PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
 """The largest answer that is sent to another node in one reply. A larger answer is sent in pieces, each under
 the negated request number. The error reply ``IN_PIECES`` follows, with the answer's size. A node of an older
@@ -47,18 +49,18 @@ _OWN_CONNECTION: Final = -1
 Value = Mapping[str, object] | Sequence[object] | bool
 
 
-class Waiting:
+class PendingRequest:
     """A pending admin request."""
 
-    __slots__ = ("asked", "changes", "deadline_ms", "origin", "pieces", "section", "untried", "value")
+    __slots__ = ("asked", "changes", "deadline_ms", "origin", "pieces", "section", "untried_nodes", "value")
 
     def __init__(
         self,
         origin: Origin,
         deadline_ms: int,
         value: bytes,
-        changes: int,
-        asked: tuple[GroupId, str, list[Any]] | None,
+        record_count: int,
+        deferred_call: tuple[GroupId, str, list[Any]] | None,
     ) -> None:
         self.origin: Final = origin
         """Where the reply goes."""
@@ -68,31 +70,31 @@ class Waiting:
         self.value: Final = value
         """The encoded value to reply with once the request's record is applied. If empty, the reply is
         True."""
-        self.changes: Final = changes
+        self.changes: Final = record_count
         """How many records the request may have logged by the time of its reply. If this is 0, a timeout
         means that nothing has changed."""
-        self.asked: Final = asked
+        self.asked: Final = deferred_call
         """The request's group, operation and arguments while it waits for a ReadIndex round or for its turn;
         None for a request that has run or was forwarded."""
         self.section = b""
-        self.untried: list[NodeId] = []
+        self.untried_nodes: list[NodeId] = []
         """The remaining nodes to forward the request to, in order, if the current node does not lead the
         group."""
 
 
-class UnderWay:
+class PendingRequests:
     """The pending admin requests of one node."""
 
     __slots__ = (
         "_alarm",
-        "_audited",
+        "_audit_reply",
         "_checks",
-        "_next",
+        "_last_number",
         "_node",
-        "_own",
+        "_own_callbacks",
+        "_requests",
         "_send_to_client",
         "_send_to_peer",
-        "_waiting",
     )
 
     def __init__(
@@ -111,24 +113,24 @@ class UnderWay:
         self._send_to_client: Final = send_to_client
         self._send_to_peer: Final = send_to_peer
         self._alarm: Final = alarm
-        self._audited: Final = audited
-        self._own: dict[int, Callable[[int, bytes], object]] = {}
+        self._audit_reply: Final = audited
+        self._own_callbacks: dict[int, Callable[[int, bytes], object]] = {}
         """The callbacks for the replies to this node's own requests, by number."""
-        self._waiting: dict[int, Waiting] = {}
+        self._requests: dict[int, PendingRequest] = {}
         self._checks: Final[set[int]] = set()
         """The numbers of the pending requests whose operation is in ``CHECK_OPERATIONS``."""
         # Request numbers start from the boot id, so that a late reply to a request from before a restart
         # matches no new request.
-        self._next = int.from_bytes(boot_id[:4], "big") << 24
+        self._last_number = int.from_bytes(boot_id[:4], "big") << 24
 
     # --- Waiting ------------------------------------------------------------------------------------
 
-    def add_own(self, answered: Callable[[int, bytes], object]) -> Origin:
+    def add_own_request(self, on_reply: Callable[[int, bytes], object]) -> Origin:
         """Registers an admin request that this node makes on its own behalf, and returns the address for its
-        reply. ``answered`` is called with the reply's code and value."""
-        self._next += 1
-        self._own[self._next] = answered
-        return Origin(self._node, _OWN_CONNECTION, self._next)
+        reply. ``on_reply`` is called with the reply's code and value."""
+        self._last_number += 1
+        self._own_callbacks[self._last_number] = on_reply
+        return Origin(self._node, _OWN_CONNECTION, self._last_number)
 
     def wait(
         self,
@@ -148,23 +150,23 @@ class UnderWay:
         operation, arguments) of a request that has yet to run. ``operation`` selects the limit that applies.
         """
         is_check, checks = operation in CHECK_OPERATIONS, len(self._checks)
-        is_full = checks >= CHECKS_UNDER_WAY_MAX if is_check else len(self._waiting) - checks >= UNDER_WAY_MAX
+        is_full = checks >= PENDING_CHECKS_MAX if is_check else len(self._requests) - checks >= PENDING_MAX
         if is_full:
             raise Refusal("too many administrative requests are in progress", Code.OVERLOADED)
-        self._next += 1
+        self._last_number += 1
         if is_check:
-            self._checks.add(self._next)
-        self._waiting[self._next] = Waiting(origin, now_ms + WAIT_MS, value, changes, asked)
-        return self._next
+            self._checks.add(self._last_number)
+        self._requests[self._last_number] = PendingRequest(origin, now_ms + WAIT_MS, value, changes, asked)
+        return self._last_number
 
-    def find(self, number: int) -> Waiting | None:
+    def find(self, number: int) -> PendingRequest | None:
         """Returns the pending request with this number; None if it has timed out."""
-        return self._waiting.get(number)
+        return self._requests.get(number)
 
-    def take(self, number: int) -> Waiting | None:
+    def take(self, number: int) -> PendingRequest | None:
         """Removes and returns the pending request with this number; None if it has timed out."""
         self._checks.discard(number)
-        return self._waiting.pop(number, None)
+        return self._requests.pop(number, None)
 
     def forward(
         self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
@@ -174,21 +176,21 @@ class UnderWay:
         pending."""
         number = self.wait(now_ms, origin, operation=operation, changes=int(operation not in READ_ONLY))
         try:
-            asked = pack([number, operation, *arguments])
+            payload = pack([number, operation, *arguments])
         except TooLarge as error:
             self.take(number)
             raise Refusal(str(error)) from None
-        waiting = self._waiting[number]
-        waiting.section, waiting.untried = section(SectionKind.ADMIN, asked), nodes[1:]
-        self._send_to_peer(nodes[0], Priority.LOG, waiting.section)
+        request = self._requests[number]
+        request.section, request.untried_nodes = encode_section(SectionKind.ADMIN, payload), nodes[1:]
+        self._send_to_peer(nodes[0], Priority.LOG, request.section)
 
     def tick(self, now_ms: int) -> None:
         """Fails requests that had no answer in time."""
-        for number in [number for number, request in self._waiting.items() if now_ms >= request.deadline_ms]:
-            waiting = self._waiting.pop(number)
+        for number in [number for number, request in self._requests.items() if now_ms >= request.deadline_ms]:
+            expired = self._requests.pop(number)
             self._checks.discard(number)
-            code, text = (Code.LOST, UNKNOWN) if waiting.changes else (Code.UNAVAILABLE, UNANSWERED)
-            self._send(waiting.origin, code, text, b"")
+            code, text = (Code.LOST, OUTCOME_UNKNOWN) if expired.changes else (Code.UNAVAILABLE, UNANSWERED)
+            self._send(expired.origin, code, text, b"")
 
     # --- Replies ------------------------------------------------------------------------------------
 
@@ -207,45 +209,47 @@ class UnderWay:
 
     def fail(self, origin: Origin, operation: str, error: Exception) -> None:
         """Logs an unexpected exception that a request raised, and replies with an error."""
-        text = contain(self._alarm, f"the request {operation[:NAME_CHARS_SHOWN]!r}", error)
+        text = contain_request_error(self._alarm, f"the request {operation[:NAME_CHARS_SHOWN]!r}", error)
         self._send(origin, Code.BAD_REQUEST, text, b"")
 
-    def logged(self, waiting: Waiting, answer: bytes) -> None:
+    def on_record_answer(self, request: PendingRequest, answer: bytes) -> None:
         """Replies to a pending request, given the group's ``answer`` to the last record that it proposed."""
-        origin = waiting.origin
+        origin = request.origin
         if answer[0] == Code.OK:
-            self._send(origin, Code.OK, "", waiting.value or encode_value(True))
+            self._send(origin, Code.OK, "", request.value or encode_value(True))
         elif answer[0] == Code.CONDITION:
             self._send(origin, Code.BAD_REQUEST, decode_answer(answer).result.decode(errors="replace"), b"")
         elif answer[0] == Code.SESSION_LOST:
             self._send(origin, Code.OK, "", encode_value(False))
-        elif answer[0] == Code.LOST or waiting.changes > 1:
+        elif answer[0] == Code.LOST or request.changes > 1:
             # Even if the last record was refused, the earlier ones may be in the log.
-            self._send(origin, Code.LOST, UNKNOWN, b"")
+            self._send(origin, Code.LOST, OUTCOME_UNKNOWN, b"")
         else:
-            self._send(origin, Code.UNAVAILABLE, REFUSED, b"")
+            self._send(origin, Code.UNAVAILABLE, NOT_LEADER, b"")
 
-    def replied(self, payload: bytes) -> None:
+    def on_peer_reply(self, payload: bytes) -> None:
         """Passes on the reply to a forwarded request. Raises ProtocolError."""
         reply = decode_section(payload)
         if [type(item) for item in reply] != [int, int, str, bytes]:
             raise ProtocolError("a malformed ADMIN_REPLY section")
         number, code, text, value = reply
-        waiting = self._waiting.get(abs(number))
-        if waiting is None:
+        request = self._requests.get(abs(number))
+        if request is None:
             return
         if number < 0:
-            waiting.pieces.append(value)
-        elif waiting.untried and (code, text) == (Code.UNAVAILABLE, REFUSED):
-            self._send_to_peer(waiting.untried.pop(0), Priority.LOG, waiting.section)
+            request.pieces.append(value)
+        elif request.untried_nodes and (code, text) == (Code.UNAVAILABLE, NOT_LEADER):
+            self._send_to_peer(request.untried_nodes.pop(0), Priority.LOG, request.section)
         elif (code, text) == (Code.TOO_LARGE, IN_PIECES):
-            whole = b"".join(waiting.pieces)
-            if value == pack([len(whole)]):  # A wrong size means a piece was lost; the request times out.
+            full_answer = b"".join(request.pieces)
+            if value == pack(
+                [len(full_answer)]
+            ):  # A wrong size means a piece was lost; the request times out.
                 self.take(number)
-                self._send(waiting.origin, Code.OK, "", whole)
+                self._send(request.origin, Code.OK, "", full_answer)
         else:
             self.take(number)
-            self._send(waiting.origin, code, text[:TEXT_CHARS_MAX], value)
+            self._send(request.origin, code, text[:TEXT_CHARS_MAX], value)
 
     def _send(self, origin: Origin, code: int, text: str, value: bytes) -> None:
         node, connection, request = origin
@@ -253,14 +257,14 @@ class UnderWay:
             replies = [[request, code, text, value]]
             if len(value) > PIECE_BYTES:
                 starts = range(0, len(value), PIECE_BYTES)
-                replies = [[-request, code, "", value[at : at + PIECE_BYTES]] for at in starts]
+                replies = [[-request, code, "", value[offset : offset + PIECE_BYTES]] for offset in starts]
                 replies.append([request, Code.TOO_LARGE, IN_PIECES, pack([len(value)])])
             for reply in replies:
-                self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN_REPLY, pack(reply)))
+                self._send_to_peer(node, Priority.LOG, encode_section(SectionKind.ADMIN_REPLY, pack(reply)))
         elif connection == _OWN_CONNECTION:
-            self._own.pop(request)(code, value)
+            self._own_callbacks.pop(request)(code, value)
         else:
-            self._audited(connection, request, code, text)
+            self._audit_reply(connection, request, code, text)
             frame = encode_control(FrameKind.ADMIN_REPLY, [request, code, text], value)
             self._send_to_client(connection, frame)
 

@@ -32,9 +32,9 @@ def list_queues(driver: GroupDriver, now_ms: int, start: bytes) -> QueuePage:
     """Returns one page of statistics about the group's work queues, queues and logs, starting at the cursor
     ``start``. This node must lead the group."""
     inspection, time_ms = driver.applier.inspection, driver.get_log_time_ms(now_ms)
-    found, following = inspection.list_pinned(_TYPES, start, NAMES_MAX, QUEUES_MAX)
-    page: QueuePage = {"work_queues": [], "queues": [], "consumers": [], "following": following}
-    for namespace, name, type_, target in found:
+    primitives, next_cursor = inspection.list_pinned(_TYPES, start, NAMES_MAX, QUEUES_MAX)
+    page: QueuePage = {"work_queues": [], "queues": [], "consumers": [], "following": next_cursor}
+    for namespace, name, type_, target in primitives:
         view = inspection.open_view(target)
         if view is None:
             continue
@@ -79,17 +79,17 @@ def list_running(driver: GroupDriver, now_ms: int, target: Target, start: bytes)
     view = inspection.open_view(target)
     if view is None or inspection.type_of(target) != WorkQueueMachine.TYPE:
         return {"tasks": [], "following": None}
-    held = list(islice(tasks.list_assigned(view, start), RUNNING_MAX + 1))
+    assignments = list(islice(tasks.list_assigned(view, start), RUNNING_MAX + 1))
     running: list[RunningTask] = [
         {
-            "id": one.id,
-            "attempt": one.task.attempts,
-            "session": inspection.get_session_id(target[0], one.task.session).hex(),
-            "running_s": _measure_age_s(inspection, target, time_ms, one.since_ms),
+            "id": assignment.id,
+            "attempt": assignment.task.attempts,
+            "session": inspection.get_session_id(target[0], assignment.task.session).hex(),
+            "running_s": _measure_age_s(inspection, target, time_ms, assignment.since_ms),
         }
-        for one in held[:RUNNING_MAX]
+        for assignment in assignments[:RUNNING_MAX]
     ]
-    return {"tasks": running, "following": held[-1].key if len(held) > RUNNING_MAX else None}
+    return {"tasks": running, "following": assignments[-1].key if len(assignments) > RUNNING_MAX else None}
 
 
 def _measure_age_s(

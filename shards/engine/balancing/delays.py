@@ -27,7 +27,7 @@ _PERIOD: Final = struct.Struct(">IHH")
 _LONG_STALL_MS: Final = 50
 """A stall of at least this length is doubled: on average, half of it passed unmeasured before the tick was
 due."""
-_LATE_TICKS_A_SYNC: Final = 4
+_LATENESS_FACTOR: Final = 4
 """The average lateness of a tick, times this factor, is subtracted from the measured sync time. A tick is
 late by half a round on average, and the engine sees the end of a sync up to two rounds late."""
 
@@ -64,12 +64,12 @@ class DelayMeter:
         """The number of the round whose sync is being timed, or -1 if no sync is being timed."""
         self._requested_ms = 0
 
-    def sync_requested(self, now_ms: int, round_number: int) -> None:
+    def on_sync_requested(self, now_ms: int, round_number: int) -> None:
         """Starts timing the disk sync of ``round_number``, if a new sample of the disk's latency is due."""
         if self._wants_sync:
             self._wants_sync, self._timed_round, self._requested_ms = False, round_number, now_ms
 
-    def synced(self, now_ms: int, round_number: int) -> None:
+    def on_synced(self, now_ms: int, round_number: int) -> None:
         """Notes that all writes up to ``round_number`` are durable. If that completes the sync whose latency
         is being measured, the latency is recorded."""
         if 0 <= self._timed_round <= round_number:
@@ -97,7 +97,7 @@ class DelayMeter:
     def _end_period(self, now_ms: int) -> None:
         elapsed_ms, queued_ms = now_ms - self._began_ms, self._process.queued_ms()
         median_ms = sorted(self._syncs_ms)[len(self._syncs_ms) // 2] if self._syncs_ms else 0
-        sync_ms = max(0, median_ms - _LATE_TICKS_A_SYNC * self._late_ms // self._ticks)
+        sync_ms = max(0, median_ms - _LATENESS_FACTOR * self._late_ms // self._ticks)
         waited_ms = max(self._stalled_ms, queued_ms - self._queued_ms)
         period = _PERIOD.pack(
             min(sync_ms, 0xFFFF_FFFF),

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.engine.balancing.nodes import NodeUse
+from quorate.shards.engine.balancing.nodes import NodeUsage
 from quorate.shards.engine.balancing.steps import Observations
 
 _INCOMING_MAX: Final = 7
@@ -21,7 +21,7 @@ _INCOMING_MAX: Final = 7
 the preview of a plan places all replicas at once."""
 
 
-class Lack(NamedTuple):
+class DiskShortfall(NamedTuple):
     """A node that would get replicas if its disk had room."""
 
     node: NodeId
@@ -32,30 +32,40 @@ class Lack(NamedTuple):
     only balance the nodes or zones."""
 
 
-def tight_nodes(seen: Observations) -> list[NodeId]:
+def find_nodes_low_on_disk(observations: Observations) -> list[NodeId]:
     """Returns the nodes whose disks may be too full for a replica of some group. Usually there are none."""
-    largest = max(seen.sizes.values(), default=0)
-    return [node for node, one in seen.rooms.items() if one.room.lacks_for_replica(largest, _INCOMING_MAX)]
+    largest = max(observations.sizes.values(), default=0)
+    return [
+        node
+        for node, report in observations.rooms.items()
+        if report.room.missing_bytes_for_replica(largest, _INCOMING_MAX)
+    ]
 
 
 class Disks:
     """Checks the nodes' free disk space during one planning pass, and records which nodes lack space."""
 
-    def __init__(self, seen: Observations, uses: Mapping[NodeId, NodeUse]) -> None:
-        self._rooms: Final = seen.rooms
-        self._sizes: Final = seen.sizes
-        self._tight: Final = [uses[node] for node in tight_nodes(seen) if node in uses]
-        self._lacks: Final[dict[NodeId, Lack]] = {}
+    def __init__(self, observations: Observations, usages: Mapping[NodeId, NodeUsage]) -> None:
+        self._rooms: Final = observations.rooms
+        self._sizes: Final = observations.sizes
+        self._low_on_disk: Final = [
+            usages[node] for node in find_nodes_low_on_disk(observations) if node in usages
+        ]
+        self._shortfalls: Final[dict[NodeId, DiskShortfall]] = {}
 
-    def _lacking(self, node: NodeId, group: GroupId, incoming: int = 0) -> int:
-        return self._rooms[node].room.lacks_for_replica(
+    def _compute_missing_bytes(self, node: NodeId, group: GroupId, incoming: int = 0) -> int:
+        return self._rooms[node].room.missing_bytes_for_replica(
             self._sizes.get(group, 0), min(incoming, _INCOMING_MAX)
         )
 
-    def cramped(self, group: GroupId) -> list[NodeId]:
+    def find_nodes_without_room(self, group: GroupId) -> list[NodeId]:
         """Returns the nodes that have no disk space for a replica of the group, on top of the replicas that
         they are already receiving."""
-        return [use.id for use in self._tight if self._lacking(use.id, group, use.incoming)]
+        return [
+            usage.id
+            for usage in self._low_on_disk
+            if self._compute_missing_bytes(usage.id, group, usage.incoming)
+        ]
 
     def has_refused(self, node: NodeId, group: GroupId) -> bool:
         """Whether the group's snapshot is waiting for room on the node."""
@@ -64,10 +74,12 @@ class Disks:
     def note(self, node: NodeId, group: GroupId, *, is_needed: bool) -> None:
         """Records that ``node`` would have received a replica of the group if it had enough disk space.
         Records nothing if the replica would fit once the node has finished receiving its other replicas."""
-        if size := self._lacking(node, group):
-            known = self._lacks.get(node, Lack(node, 0, False))
-            self._lacks[node] = Lack(node, max(known.size, size), known.is_needed or is_needed)
+        if size := self._compute_missing_bytes(node, group):
+            previous = self._shortfalls.get(node, DiskShortfall(node, 0, False))
+            self._shortfalls[node] = DiskShortfall(
+                node, max(previous.size, size), previous.is_needed or is_needed
+            )
 
-    def lacks(self) -> list[Lack]:
+    def list_shortfalls(self) -> list[DiskShortfall]:
         """Returns the recorded shortfalls of disk space, sorted by node."""
-        return sorted(self._lacks.values())
+        return sorted(self._shortfalls.values())

@@ -20,7 +20,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import FOLLOWS_MOVES
 from quorate.shards.engine.balancing.nodes import absent_nodes
 from quorate.shards.engine.balancing.planner import place_new_group
-from quorate.shards.engine.balancing.slots import EVEN, emptied_groups, missing_groups
+from quorate.shards.engine.balancing.slots import EVEN, count_missing_groups, get_groups_to_empty
 from quorate.shards.engine.balancing.steps import Observations, Step, voters_sum
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.system.records import create_group_record, setting_record
@@ -39,14 +39,14 @@ class Obstacle:
     UPGRADE: Final = 3
 
 
-_AWAITED: Final = {
+_WAIT_CONDITIONS: Final = {
     Obstacle.BACKUP: "the backup that reads from {} has ended",
     Obstacle.OLD_CLIENT: "the clients of feature level 1 that use {} are upgraded",
     Obstacle.UPGRADE: "all nodes run the release of {}, and you have run `quorate cluster upgrade`",
 }
 
 
-def _counted_nodes(state: ClusterState) -> list[NodeId]:
+def _list_counted_nodes(state: ClusterState) -> list[NodeId]:
     """Returns the active nodes. With ``groups = "auto"``, the number of groups doubles once these nodes
     outnumber the groups. Nodes that are marked absent after a long downtime are left out, since they may
     never return."""
@@ -62,31 +62,31 @@ def _should_double(state: ClusterState) -> bool:
     return (
         Setting.AUTO_GROUPS in state.settings
         and state.settings.get(Setting.LEADERS) != Setting.TOGETHER
-        and len(_counted_nodes(state)) > state.settings[Setting.AUTO_GROUPS]
+        and len(_list_counted_nodes(state)) > state.settings[Setting.AUTO_GROUPS]
     )
 
 
-def _reason(state: ClusterState) -> str:
-    groups, nodes = state.settings[Setting.AUTO_GROUPS], len(_counted_nodes(state))
+def _format_doubling_reason(state: ClusterState) -> str:
+    groups, nodes = state.settings[Setting.AUTO_GROUPS], len(_list_counted_nodes(state))
     return f"{nodes} nodes outnumber the groups, which double from {groups} to {2 * groups}"
 
 
-def _is_changing(state: ClusterState, seen: Observations) -> bool:
+def _is_changing(state: ClusterState, observations: Observations) -> bool:
     """Whether slots or replicas are moving."""
-    if state.moves or Setting.SLOTS in state.settings or emptied_groups(state):
+    if state.moves or Setting.SLOTS in state.settings or get_groups_to_empty(state):
         return True
-    voters = seen.voters
+    voters = observations.voters
     return voters is not None and any(
-        group != SYSTEM_GROUP and voters.get(group) != voters_sum(placed)
-        for group, placed in state.placements.items()
+        group != SYSTEM_GROUP and voters.get(group) != voters_sum(placement)
+        for group, placement in state.placements.items()
     )
 
 
-def _create_missing(state: ClusterState, seen: Observations) -> list[Step]:
+def _plan_missing_groups(state: ClusterState, observations: Observations) -> list[Step]:
     if state.settings.get(Setting.SLOTS) != EVEN:
         return [Step(setting_record(Setting.SLOTS, EVEN), "the new groups will get half of the slots")]
     steps: list[Step] = []
-    for nodes in place_new_group(state, seen, missing_groups(state)):
+    for nodes in place_new_group(state, observations, count_missing_groups(state)):
         if nodes:
             group = GroupId(state.next_group + len(steps))
             reason = f"group {group} is created, since the groups double"
@@ -103,7 +103,7 @@ class Growth:
         self._groups: Final = context.groups.all
         self._settings: Final = context.settings
         self._serves_backup: Final = serves_backup
-        self._since_ms: int | None = None
+        self._outnumbered_since_ms: int | None = None
         """The time since which this leader has seen more nodes than groups, with all nodes up. None while
         that is not the case."""
         self._obstacles: Final[dict[NodeId, int]] = {}
@@ -133,7 +133,7 @@ class Growth:
 
     # --- The leader of group 0 ----------------------------------------------------------------------
 
-    def reported(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+    def on_obstacle_report(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Records a node's reason, if any, not to double the number of groups now. ``payload`` is from its
         OBSTACLE section. Raises ProtocolError."""
         if len(payload) != 1:
@@ -143,56 +143,64 @@ class Growth:
     def forget(self) -> None:
         """Resets the timer that must run out before the number of groups doubles, and forgets the nodes'
         reasons against doubling. Call it when this node stops leading group 0."""
-        self._since_ms = None
+        self._outnumbered_since_ms = None
         self._obstacles.clear()
 
-    def observe(self, now_ms: int, state: ClusterState, seen: Observations) -> None:
+    def observe(self, now_ms: int, state: ClusterState, observations: Observations) -> None:
         """Tracks for how long there have been more nodes than groups, with all nodes up. That must last for a
         while before the number of groups doubles. If a node is down or removed, this also forgets its
         reported reason to postpone the doubling. Call it even while the balancer is paused."""
         for node in list(self._obstacles):
-            if node in seen.away_s or node not in state.members or Setting.AUTO_GROUPS not in state.settings:
+            if (
+                node in observations.away_s
+                or node not in state.members
+                or Setting.AUTO_GROUPS not in state.settings
+            ):
                 del self._obstacles[node]
-        if not _should_double(state) or any(node in seen.away_s for node in _counted_nodes(state)):
-            self._since_ms = None
-        elif self._since_ms is None:
-            self._since_ms = now_ms
+        if not _should_double(state) or any(
+            node in observations.away_s for node in _list_counted_nodes(state)
+        ):
+            self._outnumbered_since_ms = None
+        elif self._outnumbered_since_ms is None:
+            self._outnumbered_since_ms = now_ms
 
     @property
     def yields_to_backup(self) -> bool:
         """Whether further moves of slots should wait, so that a backup can finish."""
         return Obstacle.BACKUP in self._obstacles.values()
 
-    def plan(self, now_ms: int, state: ClusterState, seen: Observations) -> list[Step]:
+    def plan(self, now_ms: int, state: ClusterState, observations: Observations) -> list[Step]:
         """Returns the balancer's next steps towards doubling the number of groups: recording the new number,
         and then creating the groups. Once all groups exist, ``SlotPlanner`` moves slots to them."""
-        if missing_groups(state):
-            return _create_missing(state, seen)
-        if not _should_double(state) or self._delay(now_ms, state, seen):
+        if count_missing_groups(state):
+            return _plan_missing_groups(state, observations)
+        if not _should_double(state) or self._describe_delay(now_ms, state, observations):
             return []
         doubled = 2 * state.settings[Setting.AUTO_GROUPS]
-        return [Step(setting_record(Setting.AUTO_GROUPS, doubled), _reason(state))]
+        return [Step(setting_record(Setting.AUTO_GROUPS, doubled), _format_doubling_reason(state))]
 
-    def forecast(self, now_ms: int, state: ClusterState, seen: Observations) -> list[str]:
+    def forecast(self, now_ms: int, state: ClusterState, observations: Observations) -> list[str]:
         """Returns a line for operators that says why the number of groups will double and what that waits
         for, or an empty list if it will not double."""
-        if missing_groups(state):
+        if count_missing_groups(state):
             return [f"the groups are doubling to {state.settings[Setting.AUTO_GROUPS]}"]
         if not _should_double(state):
             return []
-        return [f"{_reason(state)} {self._delay(now_ms, state, seen)}".rstrip()]
+        return [
+            f"{_format_doubling_reason(state)} {self._describe_delay(now_ms, state, observations)}".rstrip()
+        ]
 
-    def _delay(self, now_ms: int, state: ClusterState, seen: Observations) -> str:
+    def _describe_delay(self, now_ms: int, state: ClusterState, observations: Observations) -> str:
         """Returns a phrase for operators that says when the number of groups can double; empty if it can
         double now."""
-        for node in _counted_nodes(state):
+        for node in _list_counted_nodes(state):
             name, obstacle = state.shard_map.nodes[node].name, self._obstacles.get(node, -1)
-            if node in seen.away_s:
+            if node in observations.away_s:
                 return f"once {name} is restarted or removed"
             if obstacle != Obstacle.NONE:
-                return "once " + _AWAITED.get(obstacle, "{} is ready").replace("{}", name)
-        waited_ms = 0 if self._since_ms is None else now_ms - self._since_ms
+                return "once " + _WAIT_CONDITIONS.get(obstacle, "{} is ready").replace("{}", name)
+        waited_ms = 0 if self._outnumbered_since_ms is None else now_ms - self._outnumbered_since_ms
         left_s = self._settings.grow_after_s - waited_ms / 1000
         if left_s > 0:
             return f"in about {max(1, round(left_s))} s"
-        return "once replicas and slots have stopped moving" if _is_changing(state, seen) else ""
+        return "once replicas and slots have stopped moving" if _is_changing(state, observations) else ""

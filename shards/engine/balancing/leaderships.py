@@ -15,13 +15,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.shards.engine.balancing.nodes import NodeUse
+from quorate.shards.engine.balancing.nodes import NodeUsage
 from quorate.shards.engine.balancing.steps import Placed
 from quorate.shards.replica.system.drains import drained_nodes
 from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 Change = tuple[GroupId, Placed, str]
-LOAD_MIN: Final = 200
+LOAD_DIFFERENCE_MIN: Final = 200
 """Leaderships move to balance load only if two nodes' loads differ by more than this many commands per
 second."""
 LOAD_SHARE: Final = 0.25
@@ -32,7 +32,7 @@ node's load. Loads vary, and leaderships should be stable."""
 def even_out_leaderships(
     state: ClusterState,
     groups: Sequence[GroupId],
-    nodes: Mapping[NodeId, NodeUse],
+    nodes: Mapping[NodeId, NodeUsage],
     load: Mapping[GroupId, int],
     changes_max: int,
 ) -> list[Change]:
@@ -44,86 +44,100 @@ def even_out_leaderships(
     """
     drained = drained_nodes(state)
     active = [
-        use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up and use.id not in drained
+        usage
+        for usage in nodes.values()
+        if usage.state == NodeState.ACTIVE and usage.is_up and usage.id not in drained
     ]
     if drained:
         to_move = [group for group in groups if state.placements[group][0].node in drained]
-        heirs = {use.id: use for use in active}
-        if drawn := _hand_over_to(state, to_move, nodes, heirs, load, changes_max=changes_max):
-            return [(group, placed, f"{reason}, which is drained") for group, placed, reason in drawn]
+        candidates = {usage.id: usage for usage in active}
+        if handovers := _hand_over_to(state, to_move, nodes, candidates, load, changes_max=changes_max):
+            return [
+                (group, placement, f"{reason}, which is drained") for group, placement, reason in handovers
+            ]
     zone = state.settings.get(Setting.LEADER_ZONE)
-    preferred = {use.id: use for use in active if use.zone == zone}
+    preferred = {usage.id: usage for usage in active if usage.zone == zone}
     if preferred:
         active = list(preferred.values())
-        outside = [group for group in groups if nodes[state.placements[group][0].node].zone != zone]
-        if drawn := _hand_over_to(state, outside, nodes, preferred, load, changes_max=changes_max):
-            return drawn
+        groups_outside_zone = [
+            group for group in groups if nodes[state.placements[group][0].node].zone != zone
+        ]
+        if handovers := _hand_over_to(
+            state, groups_outside_zone, nodes, preferred, load, changes_max=changes_max
+        ):
+            return handovers
     if len(active) < 2:
         return []
-    counts = [use.leaderships for use in active]
-    shared = list(_by_host(active, nodes).values())
-    if max(counts) - min(counts) < 2 and max(shared) - min(shared) < 2 and not _differ(active):
+    counts = [usage.leaderships for usage in active]
+    host_counts = list(_count_by_host(active, nodes).values())
+    if (
+        max(counts) - min(counts) < 2
+        and max(host_counts) - min(host_counts) < 2
+        and not _is_load_uneven(active)
+    ):
         return []
-    led = _Leaderships(state, groups, nodes)
+    leaderships = _Leaderships(state, groups, nodes)
     changes: list[Change] = []
     while len(changes) < changes_max:
-        path = led.find_path(active)
+        path = leaderships.find_path(active)
         if not path or len(changes) + len(path) > changes_max:
             break
-        changes += [led.hand_over(group, to, load) for group, to in path]
+        changes += [leaderships.hand_over(group, new_leader, load) for group, new_leader in path]
     else:
         return changes
     while len(changes) + 2 <= changes_max:
-        pair = led.find_exchange(active, load)
+        pair = leaderships.find_exchange(active, load)
         if pair is None:
             break
-        changes += [led.hand_over(group, to, load) for group, to in pair]
+        changes += [leaderships.hand_over(group, new_leader, load) for group, new_leader in pair]
     return changes
 
 
 def _hand_over_to(
     state: ClusterState,
     groups: Sequence[GroupId],
-    nodes: Mapping[NodeId, NodeUse],
-    preferred: Mapping[NodeId, NodeUse],
+    nodes: Mapping[NodeId, NodeUsage],
+    preferred: Mapping[NodeId, NodeUsage],
     load: Mapping[GroupId, int],
     changes_max: int,
 ) -> list[Change]:
     """Plans to move the leadership of up to ``changes_max`` of ``groups`` to the nodes in ``preferred``. Each
     group goes to the node that leads the fewest groups, among those with a replica of it. A group without a
     replica on these nodes is skipped. Returns (group, new placement, reason) for each change."""
-    led = _Leaderships(state, groups, nodes)
+    leaderships = _Leaderships(state, groups, nodes)
     changes: list[Change] = []
     for group in groups:
-        heirs = [preferred[replica.node] for replica in state.placements[group] if replica.node in preferred]
-        if heirs and len(changes) < changes_max:
-            changes.append(led.hand_over(group, max(heirs, key=_by_leaderships).id, load))
+        candidates = [
+            preferred[replica.node] for replica in state.placements[group] if replica.node in preferred
+        ]
+        if candidates and len(changes) < changes_max:
+            changes.append(leaderships.hand_over(group, max(candidates, key=_by_leaderships).id, load))
     return changes
 
 
-def _by_host(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
+def _count_by_host(active: Sequence[NodeUsage], nodes: Mapping[NodeId, NodeUsage]) -> dict[str, int]:
     """Returns how many groups each host should lead, for the hosts of the ``active`` nodes. A host may run
     several nodes, and all of them count even if they are down, so that a node which is restarting keeps its
     leaderships."""
-    counts = {use.host: 0 for use in active}
-    for use in nodes.values():
-        if use.host in counts:
-            counts[use.host] += use.leaderships
+    counts = {usage.host: 0 for usage in active}
+    for usage in nodes.values():
+        if usage.host in counts:
+            counts[usage.host] += usage.leaderships
     return counts
 
 
-def _evens_out(source: NodeUse, target: NodeUse, hosts: Mapping[str, int]) -> bool:
+def _improves_balance(source: NodeUsage, target: NodeUsage, hosts: Mapping[str, int]) -> bool:
     """Whether moving one leadership from ``source`` to ``target`` improves the balance between hosts or, if
     that stays the same, between nodes. ``hosts`` has the number of leaderships on each host."""
-    apart = hosts[source.host] - hosts[target.host]
-    if source.host != target.host and apart != 1:
-        return apart > 1
+    host_difference = hosts[source.host] - hosts[target.host]
+    if source.host != target.host and host_difference != 1:
+        return host_difference > 1
     return source.leaderships - target.leaderships >= 2
 
 
-def _differ(active: Sequence[NodeUse]) -> bool:
-    loads = [use.load for use in active]
-    return max(loads) - min(loads) > max(LOAD_MIN, LOAD_SHARE * max(loads))
+def _is_load_uneven(active: Sequence[NodeUsage]) -> bool:
+    loads = [usage.load for usage in active]
+    return max(loads) - min(loads) > max(LOAD_DIFFERENCE_MIN, LOAD_SHARE * max(loads))
 
 
 class _Leaderships:
@@ -133,99 +147,107 @@ class _Leaderships:
     __slots__ = ("_groups", "_nodes", "_state")
 
     def __init__(
-        self, state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse]
+        self, state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUsage]
     ) -> None:
         self._state: Final = state
         self._nodes: Final = nodes
         self._groups: Final[dict[NodeId, dict[NodeId, list[GroupId]]]] = {}
         for group in reversed(groups):
-            placed = state.placements[group]
-            by_heir = self._groups.setdefault(placed[0].node, {})
-            for replica in placed[1:]:
-                by_heir.setdefault(replica.node, []).append(group)
+            placement = state.placements[group]
+            by_candidate = self._groups.setdefault(placement[0].node, {})
+            for replica in placement[1:]:
+                by_candidate.setdefault(replica.node, []).append(group)
 
-    def hand_over(self, group: GroupId, to: NodeId, load: Mapping[GroupId, int]) -> Change:
-        """Plans to make the node ``to`` the group's preferred leader, and returns (group, new placement,
-        reason). Updates both nodes' leadership counts and loads; ``load`` has each group's calls per second.
-        Later searches for transfers skip the group."""
-        placed = self._state.placements[group]
-        old, new = self._nodes[placed[0].node], self._nodes[to]
-        by_heir = self._groups[old.id]
-        for replica in placed[1:]:
-            by_heir[replica.node].remove(group)
+    def hand_over(self, group: GroupId, new_leader: NodeId, load: Mapping[GroupId, int]) -> Change:
+        """Plans to make the node ``new_leader`` the group's preferred leader, and returns (group, new
+        placement, reason). Updates both nodes' leadership counts and loads; ``load`` has each group's calls
+        per second. Later searches for transfers skip the group."""
+        placement = self._state.placements[group]
+        old, new = self._nodes[placement[0].node], self._nodes[new_leader]
+        by_candidate = self._groups[old.id]
+        for replica in placement[1:]:
+            by_candidate[replica.node].remove(group)
         old.leaderships -= 1
         new.leaderships += 1
-        busy = load.get(group, 0)
-        old.load -= busy
-        new.load += busy
-        first = [replica for replica in placed if replica.node == to]
-        rest = [replica for replica in placed if replica.node != to]
+        group_load = load.get(group, 0)
+        old.load -= group_load
+        new.load += group_load
+        first = [replica for replica in placement if replica.node == new_leader]
+        rest = [replica for replica in placement if replica.node != new_leader]
         return group, (*first, *rest), f"{new.name} leads group {group} instead of {old.name}"
 
-    def find_path(self, active: Sequence[NodeUse]) -> list[tuple[GroupId, NodeId]]:
+    def find_path(self, active: Sequence[NodeUsage]) -> list[tuple[GroupId, NodeId]]:
         """Finds the shortest chain of handovers that shifts one leadership from a node with too many to a
         node with too few, trying the node with the most first. Returns each handover as (group, new leader);
         empty if there is no chain."""
-        hosts = _by_host(active, self._nodes)
-        fewest, least = min(use.leaderships for use in active), min(hosts.values())
-        sources = [use for use in active if use.leaderships - fewest >= 2 or hosts[use.host] - least >= 2]
+        hosts = _count_by_host(active, self._nodes)
+        node_minimum, host_minimum = min(usage.leaderships for usage in active), min(hosts.values())
+        sources = [
+            usage
+            for usage in active
+            if usage.leaderships - node_minimum >= 2 or hosts[usage.host] - host_minimum >= 2
+        ]
         sources.sort(key=_by_leaderships)
-        allowed = {use.id for use in active}
+        allowed = {usage.id for usage in active}
         for source in sources:
-            before: dict[NodeId, NodeId] = {source.id: source.id}
+            predecessors: dict[NodeId, NodeId] = {source.id: source.id}
             queue = [source.id]
             for node in queue:
-                for heir, groups in self._groups.get(node, {}).items():
-                    use = self._nodes[heir]
-                    if heir in before or not groups or heir not in allowed:
+                for candidate, groups in self._groups.get(node, {}).items():
+                    usage = self._nodes[candidate]
+                    if candidate in predecessors or not groups or candidate not in allowed:
                         continue
-                    before[heir] = node
-                    if _evens_out(source, use, hosts):
-                        return self._path(before, heir)
-                    queue.append(heir)
+                    predecessors[candidate] = node
+                    if _improves_balance(source, usage, hosts):
+                        return self._trace_path(predecessors, candidate)
+                    queue.append(candidate)
         return []
 
-    def _path(self, before: Mapping[NodeId, NodeId], last: NodeId) -> list[tuple[GroupId, NodeId]]:
+    def _trace_path(
+        self, predecessors: Mapping[NodeId, NodeId], last: NodeId
+    ) -> list[tuple[GroupId, NodeId]]:
         path: list[tuple[GroupId, NodeId]] = []
-        while before[last] != last:
-            path.append((self._groups[before[last]][last][-1], last))
-            last = before[last]
+        while predecessors[last] != last:
+            path.append((self._groups[predecessors[last]][last][-1], last))
+            last = predecessors[last]
         return path
 
     def find_exchange(
-        self, active: Sequence[NodeUse], load: Mapping[GroupId, int]
+        self, active: Sequence[NodeUsage], load: Mapping[GroupId, int]
     ) -> list[tuple[GroupId, NodeId]] | None:
         """Finds two groups whose leaderships the busiest node and a less busy node should swap. ``load`` has
         each group's calls per second. Returns (group, new leader) for both groups, or None if no swap evens
         out the load markedly."""
-        if not _differ(active):
+        if not _is_load_uneven(active):
             return None
         busiest = active[0]
-        for use in active[1:]:
-            if use.load > busiest.load:
-                busiest = use
-        best = LOAD_SHARE * busiest.load / 2
+        for usage in active[1:]:
+            if usage.load > busiest.load:
+                busiest = usage
+        best_gain = LOAD_SHARE * busiest.load / 2
         exchange: list[tuple[GroupId, NodeId]] | None = None
         for other in active:
-            apart = busiest.load - other.load
-            if apart <= LOAD_MIN or other is busiest:
+            load_difference = busiest.load - other.load
+            if load_difference <= LOAD_DIFFERENCE_MIN or other is busiest:
                 continue
-            busiest_groups = self._loads(busiest.id, other.id, load)
-            other_groups = self._loads(other.id, busiest.id, load)
+            busiest_groups = self._list_group_loads(busiest.id, other.id, load)
+            other_groups = self._list_group_loads(other.id, busiest.id, load)
             if not busiest_groups or not other_groups:
                 continue
-            least = min(other_groups)
-            for busy, group in busiest_groups:
-                moved = busy - least[0]
+            lightest = min(other_groups)
+            for group_load, group in busiest_groups:
+                moved_load = group_load - lightest[0]
                 # The busier of the two nodes ends up with this much less load.
-                gain = min(moved, apart - moved)
-                if gain > best:
-                    best, exchange = float(gain), [(group, other.id), (least[1], busiest.id)]
+                gain = min(moved_load, load_difference - moved_load)
+                if gain > best_gain:
+                    best_gain, exchange = float(gain), [(group, other.id), (lightest[1], busiest.id)]
         return exchange
 
-    def _loads(self, leader: NodeId, heir: NodeId, load: Mapping[GroupId, int]) -> list[tuple[int, GroupId]]:
-        return [(load.get(group, 0), group) for group in self._groups.get(leader, {}).get(heir, ())]
+    def _list_group_loads(
+        self, leader: NodeId, candidate: NodeId, load: Mapping[GroupId, int]
+    ) -> list[tuple[int, GroupId]]:
+        return [(load.get(group, 0), group) for group in self._groups.get(leader, {}).get(candidate, ())]
 
 
-def _by_leaderships(use: NodeUse) -> tuple[int, NodeId]:
-    return -use.leaderships, use.id
+def _by_leaderships(usage: NodeUsage) -> tuple[int, NodeId]:
+    return -usage.leaderships, usage.id

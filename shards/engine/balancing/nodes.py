@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.engine.balancing.survival import Location, Survival, survival
+from quorate.shards.engine.balancing.survival import Location, Survival, compute_survival
 from quorate.shards.replica.system.hosts import ZONE, host_of_node
 from quorate.shards.replica.system.state import (
     REPLICAS_DEFAULT,
@@ -20,7 +20,7 @@ from quorate.shards.replica.system.state import (
 )
 
 
-class NodeUse:
+class NodeUsage:
     """A node's replicas, leaderships and load, including the changes planned so far."""
 
     __slots__ = (
@@ -86,201 +86,216 @@ def replicas_wanted(state: ClusterState) -> int:
     return wanted
 
 
-def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
+def build_node_usages(state: ClusterState, observations: Observations) -> dict[NodeId, NodeUsage]:
     """Returns, for each node of the cluster, the object in which the planner counts its replicas, leaderships
     and load. All counts are still zero."""
-    uses: dict[NodeId, NodeUse] = {}
+    usages: dict[NodeId, NodeUsage] = {}
     zones: dict[str, str] = {}
     for member in state.members.values():
         zones[state.shard_map.nodes[member.node].name] = dict(member.labels).get(ZONE, "")
-    hosts: dict[str, list[NodeUse]] = {}
+    hosts: dict[str, list[NodeUsage]] = {}
     absent = absent_nodes(state)
     for member in state.members.values():
-        name, is_up = state.shard_map.nodes[member.node].name, member.node not in seen.away_s
+        name, is_up = state.shard_map.nodes[member.node].name, member.node not in observations.away_s
         zone = zones.get(host_of_node(name), zones[name])
-        use = uses[member.node] = NodeUse(
+        usage = usages[member.node] = NodeUsage(
             member.node, name, member.state, member.takes_over, zone, is_up=is_up
         )
-        use.is_absent = use.id in absent
-        for other in hosts.setdefault(use.host, []):
-            other.neighbours.append(use.id)
-            use.neighbours.append(other.id)
-        hosts[use.host].append(use)
-    return uses
+        usage.is_absent = usage.id in absent
+        for other in hosts.setdefault(usage.host, []):
+            other.neighbours.append(usage.id)
+            usage.neighbours.append(other.id)
+        hosts[usage.host].append(usage)
+    return usages
 
 
-def zone_by_host(uses: dict[NodeId, NodeUse]) -> dict[str, str]:
+def zone_by_host(usages: dict[NodeId, NodeUsage]) -> dict[str, str]:
     """Maps the name of each host on which the balancer may keep replicas to the host's zone."""
-    return {use.host: use.zone for use in uses.values() if use.takes_replicas}
+    return {usage.host: usage.zone for usage in usages.values() if usage.takes_replicas}
 
 
-def survival_of(placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], *added: NodeUse) -> Survival:
-    """Returns how many failures of nodes, hosts and zones a group survives with the voters in ``placed``,
+def survival_of(
+    placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], *added: NodeUsage
+) -> Survival:
+    """Returns how many failures of nodes, hosts and zones a group survives with the voters in ``placement``,
     plus a voter on each of the ``added`` nodes."""
-    voters = [uses[replica.node].location for replica in placed if replica.role == ReplicaRole.VOTER]
-    return survival(voters + [use.location for use in added])
+    voters = [usages[replica.node].location for replica in placement if replica.role == ReplicaRole.VOTER]
+    return compute_survival(voters + [usage.location for usage in added])
 
 
-def barred(
-    placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], without: NodeId | None
+def find_excluded_nodes(
+    placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], replaced_node: NodeId | None
 ) -> list[NodeId]:
-    """Returns the nodes that must not get a new replica of the group with the placement ``placed``: nodes
+    """Returns the nodes that must not get a new replica of the group with the placement ``placement``: nodes
     that have a replica, and nodes that share a host with a replica that stays.
 
-    ``without`` is the node whose replica is being replaced. Other nodes on its host are allowed, since a
-    single membership change swaps the old voter for the new one.
+    ``replaced_node`` is the node whose replica is being replaced. Other nodes on its host are allowed, since
+    a single membership change swaps the old voter for the new one.
     """
     nodes: list[NodeId] = []
-    for replica in placed:
+    for replica in placement:
         nodes.append(replica.node)
-        if replica.node != without and replica.role != ReplicaRole.LEAVING:
-            nodes += uses[replica.node].neighbours
+        if replica.node != replaced_node and replica.role != ReplicaRole.LEAVING:
+            nodes += usages[replica.node].neighbours
     return nodes
 
 
-def sharing_a_host(placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse]) -> list[PlacedReplica]:
-    """Returns the voters to remove from the placement ``placed`` so that no host has more than one. Only
+def find_surplus_on_hosts(
+    placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage]
+) -> list[PlacedReplica]:
+    """Returns the voters to remove from the placement ``placement`` so that no host has more than one. Only
     voters on active nodes count. An older release may have put several on one host."""
-    shared = [
-        replica for replica in placed if uses[replica.node].neighbours and replica.role == ReplicaRole.VOTER
+    voters_with_neighbours = [
+        replica
+        for replica in placement
+        if usages[replica.node].neighbours and replica.role == ReplicaRole.VOTER
     ]
-    staying: set[str] = set()
+    hosts_with_voter: set[str] = set()
     surplus: list[PlacedReplica] = []
-    for replica in sorted(shared, key=lambda replica: not uses[replica.node].is_up):
-        use = uses[replica.node]
-        if use.state == NodeState.ACTIVE:
-            if use.host in staying:
+    for replica in sorted(voters_with_neighbours, key=lambda replica: not usages[replica.node].is_up):
+        usage = usages[replica.node]
+        if usage.state == NodeState.ACTIVE:
+            if usage.host in hosts_with_voter:
                 surplus.append(replica)
-            staying.add(use.host)
+            hosts_with_voter.add(usage.host)
     return surplus
 
 
-def surplus_voter(
-    voters: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], *added: NodeUse
+def choose_voter_to_remove(
+    voters: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], *added: NodeUsage
 ) -> PlacedReplica:
     """Returns the voter whose removal leaves the best fault tolerance, assuming further voters on the
     ``added`` nodes. Ties go, in this order, to a voter that must leave anyway, is in the zone with the
     most voters, is not the preferred leader, or is on the fullest node."""
-    zones = [uses[replica.node].zone for replica in voters] + [use.zone for use in added]
-    merits: list[tuple[Survival, bool, int, bool, int]] = []
+    zones = [usages[replica.node].zone for replica in voters] + [usage.zone for usage in added]
+    scores: list[tuple[Survival, bool, int, bool, int]] = []
     for replica in voters:
-        use = uses[replica.node]
-        rest = survival_of([other for other in voters if other != replica], uses, *added)
-        merits.append(
-            (rest, not use.takes_replicas, zones.count(use.zone), replica != voters[0], use.replicas)
+        usage = usages[replica.node]
+        remaining_survival = survival_of([other for other in voters if other != replica], usages, *added)
+        scores.append(
+            (
+                remaining_survival,
+                not usage.takes_replicas,
+                zones.count(usage.zone),
+                replica != voters[0],
+                usage.replicas,
+            )
         )
-    return voters[merits.index(max(merits))]
+    return voters[scores.index(max(scores))]
 
 
 class Candidates:
     """The nodes that may receive another replica, by zone."""
 
-    __slots__ = ("_incoming_max", "_successors", "_up", "by_zone", "least")
+    __slots__ = ("_incoming_max", "_successors", "_up_by_zone", "by_zone", "fewest_replicas")
 
-    def __init__(self, uses: Sequence[NodeUse], limits: Limits, full: frozenset[NodeId]) -> None:
-        """``uses`` describes all nodes, and ``limits`` says how many replicas a node may receive at once. A
+    def __init__(self, usages: Sequence[NodeUsage], limits: Limits, full: frozenset[NodeId]) -> None:
+        """``usages`` describes all nodes, and ``limits`` says how many replicas a node may receive at once. A
         group normally waits for a node at that limit if the node's zone is the best choice. It does not wait
         for the nodes in ``full``, whose disks are full, and chooses another zone instead."""
         self._incoming_max: Final = limits.incoming
-        self._successors: Final[dict[NodeId, NodeUse]] = {}
+        self._successors: Final[dict[NodeId, NodeUsage]] = {}
         """Maps the id of each replaced node to the node that takes over its replicas."""
-        self._up: Final[dict[str, list[NodeUse]]] = {}
+        self._up_by_zone: Final[dict[str, list[NodeUsage]]] = {}
         """For each zone: its active nodes that are up. Unlike ``by_zone``, this includes nodes at their limit
         of incoming replicas, unless their disks are full."""
-        self.by_zone: Final[dict[str, list[NodeUse]]] = {}
-        self.least: Final[dict[str, int]] = {}
+        self.by_zone: Final[dict[str, list[NodeUsage]]] = {}
+        self.fewest_replicas: Final[dict[str, int]] = {}
         """For each zone: the number of replicas on its emptiest candidate node."""
-        for use in uses:
-            if use.state == NodeState.ACTIVE and use.is_up:
-                if use.id not in full or use.incoming < self._incoming_max:
-                    self._up.setdefault(use.zone, []).append(use)
-                if use.takes_over:
-                    self._successors[use.takes_over] = use
-                if use.incoming < self._incoming_max:
-                    self.by_zone.setdefault(use.zone, []).append(use)
+        for usage in usages:
+            if usage.state == NodeState.ACTIVE and usage.is_up:
+                if usage.id not in full or usage.incoming < self._incoming_max:
+                    self._up_by_zone.setdefault(usage.zone, []).append(usage)
+                if usage.takes_over:
+                    self._successors[usage.takes_over] = usage
+                if usage.incoming < self._incoming_max:
+                    self.by_zone.setdefault(usage.zone, []).append(usage)
         for zone in self.by_zone:
             self._sort(zone)
 
     def _sort(self, zone: str) -> None:
         members = self.by_zone[zone]
         members.sort(key=_fullness)
-        self.least[zone] = members[0].replicas
+        self.fewest_replicas[zone] = members[0].replicas
 
-    def changed(self, use: NodeUse) -> None:
+    def on_replicas_changed(self, usage: NodeUsage) -> None:
         """Sorts the candidates again after a node's number of replicas has changed. Drops the node if it has
         reached its limit of incoming replicas."""
-        members = self.by_zone.get(use.zone, ())
-        if use not in members:
+        members = self.by_zone.get(usage.zone, ())
+        if usage not in members:
             return
-        if use.incoming >= self._incoming_max:
-            self.by_zone[use.zone].remove(use)
+        if usage.incoming >= self._incoming_max:
+            self.by_zone[usage.zone].remove(usage)
             if len(members) == 0:
-                del self.by_zone[use.zone], self.least[use.zone]
+                del self.by_zone[usage.zone], self.fewest_replicas[usage.zone]
                 return
-        self._sort(use.zone)
+        self._sort(usage.zone)
 
-    def best(self, zone: str, taken: Sequence[NodeId]) -> NodeUse | None:
+    def choose_in_zone(self, zone: str, excluded: Sequence[NodeId]) -> NodeUsage | None:
         """Returns the node with the fewest replicas among the nodes in ``zone`` that can receive one now,
-        leaving out the nodes in ``taken``. Returns None if there is no such node."""
-        for use in self.by_zone.get(zone, ()):
-            if use.id not in taken:
-                return use
+        leaving out the nodes in ``excluded``. Returns None if there is no such node."""
+        for usage in self.by_zone.get(zone, ()):
+            if usage.id not in excluded:
+                return usage
         return None
 
-    def best_for(
+    def choose_for_group(
         self,
-        placed: Sequence[PlacedReplica],
-        uses: dict[NodeId, NodeUse],
-        without: NodeId | None,
-        central: NodeUse | None,
-        cramped: Sequence[NodeId] = (),
-    ) -> NodeUse | None:
-        """Returns the best node for a group's new replica, or None if no node can receive it now. ``without``
-        is the node whose replica is being replaced, if any. The nodes in ``cramped`` have no room for it.
+        placement: Sequence[PlacedReplica],
+        usages: dict[NodeId, NodeUsage],
+        replaced_node: NodeId | None,
+        central: NodeUsage | None,
+        without_room: Sequence[NodeId] = (),
+    ) -> NodeUsage | None:
+        """Returns the best node for a group's new replica, or None if no node can receive it now.
+        ``replaced_node`` is the node whose replica is being replaced, if any. The nodes in ``without_room``
+        have no room for it.
 
         Only the zones that give the group the best fault tolerance are considered. Within them, the order of
         preference is: the node that leads all groups (``central``), the node that was chosen to replace
-        ``without``, the zone with the fewest replicas, the emptiest node.
+        ``replaced_node``, the zone with the fewest replicas, the emptiest node.
         """
-        taken = [*barred(placed, uses, without), *cramped]
+        excluded = [*find_excluded_nodes(placement, usages, replaced_node), *without_room]
         staying = [
-            replica for replica in placed if replica.node != without and replica.role != ReplicaRole.LEAVING
+            replica
+            for replica in placement
+            if replica.node != replaced_node and replica.role != ReplicaRole.LEAVING
         ]
-        safest = self._safest_zones(staying, uses, taken)
-        if central is not None and central.is_up and central.id not in taken and central.zone in safest:
+        safest = self._find_safest_zones(staying, usages, excluded)
+        if central is not None and central.is_up and central.id not in excluded and central.zone in safest:
             return central
-        successor = None if without is None else self._successors.get(without)
-        if successor is not None and successor.id not in taken and successor.zone in safest:
+        successor = None if replaced_node is None else self._successors.get(replaced_node)
+        if successor is not None and successor.id not in excluded and successor.zone in safest:
             return successor if successor.incoming < self._incoming_max else None
-        zones = [uses[replica.node].zone for replica in staying]
-        chosen: NodeUse | None = None
+        zones = [usages[replica.node].zone for replica in staying]
+        chosen: NodeUsage | None = None
         for zone in safest:
-            use = self.best(zone, taken)
-            if use is not None and (
+            usage = self.choose_in_zone(zone, excluded)
+            if usage is not None and (
                 chosen is None
-                or (zones.count(zone), use.replicas, use.id)
+                or (zones.count(zone), usage.replicas, usage.id)
                 < (zones.count(chosen.zone), chosen.replicas, chosen.id)
             ):
-                chosen = use
+                chosen = usage
         return chosen
 
-    def _safest_zones(
-        self, staying: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], taken: Sequence[NodeId]
+    def _find_safest_zones(
+        self, staying: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], excluded: Sequence[NodeId]
     ) -> list[str]:
         """Returns the zones in which a new voter, added to the replicas ``staying``, gives a group the best
-        fault tolerance. The nodes in ``taken`` cannot get that voter, so a zone without another node is left
-        out."""
-        if len(self._up) == 1:
-            return list(self._up)
+        fault tolerance. The nodes in ``excluded`` cannot get that voter, so a zone without another node is
+        left out."""
+        if len(self._up_by_zone) == 1:
+            return list(self._up_by_zone)
         outcomes: dict[str, Survival] = {}
-        for zone, members in self._up.items():
-            for use in members:
-                if use.id not in taken:
-                    outcomes[zone] = survival_of(staying, uses, use)
+        for zone, members in self._up_by_zone.items():
+            for usage in members:
+                if usage.id not in excluded:
+                    outcomes[zone] = survival_of(staying, usages, usage)
                     break
-        most = max(outcomes.values(), default=None)
-        return [zone for zone, outcome in outcomes.items() if outcome == most]
+        best_outcome = max(outcomes.values(), default=None)
+        return [zone for zone, outcome in outcomes.items() if outcome == best_outcome]
 
 
-def _fullness(use: NodeUse) -> tuple[int, int]:
-    return use.replicas, use.id
+def _fullness(usage: NodeUsage) -> tuple[int, int]:
+    return usage.replicas, usage.id

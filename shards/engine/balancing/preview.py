@@ -22,40 +22,40 @@ from quorate.shards.replica.system.state import (
     PlacedReplica,
     ReplicaRole,
     Setting,
-    labels_of,
+    labels_from_flat_list,
 )
 
 ROUNDS_MAX: Final = 10
 
 
-def whole_plan(state: ClusterState, seen: Observations, steps_max: int) -> list[Step]:
+def preview_plan(state: ClusterState, observations: Observations, steps_max: int) -> list[Step]:
     """Returns all steps until the cluster is balanced, at most about ``steps_max``. It runs the planner
     repeatedly, each time on the state that the earlier steps would produce."""
     limits = Limits(incoming=1 << 30, placements=steps_max, moves=steps_max)
-    seen = seen._replace(voters=None)
-    steps = plan_drain(state, seen)
+    observations = observations._replace(voters=None)
+    steps = plan_drain(state, observations)
     if steps:
-        state = carried_out(state, steps)
+        state = simulate_steps(state, steps)
     # Reuse one planner: it caches the slots' target owners, whose computation blocks the node for a long
     # time.
     slots = SlotPlanner()
     for _ in range(ROUNDS_MAX):
-        following = [*plan_members(state, seen, limits), *slots.plan(state, limits)]
-        if not following or len(steps) >= steps_max:
+        next_steps = [*plan_members(state, observations, limits), *slots.plan(state, limits)]
+        if not next_steps or len(steps) >= steps_max:
             break
-        steps += [step for step in following if not _is_setting(step)]
-        state = carried_out(state, following)
+        steps += [step for step in next_steps if not _is_bookkeeping(step)]
+        state = simulate_steps(state, next_steps)
     return steps
 
 
-def _is_setting(step: Step) -> bool:
+def _is_bookkeeping(step: Step) -> bool:
     """Whether a preview of the balancer's plan omits this step as mere bookkeeping. Such a step only clears
     the cluster setting that had requested some now finished work, such as evening out the slots."""
     record = decode_record(step.record)
     return isinstance(record, Internal) and record.op == SystemOp.SETTING and record.args[0] != Setting.ABSENT
 
 
-def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
+def simulate_steps(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
     """Returns the cluster's state as it would be once the balancer's ``steps``, and all slot moves in
     progress, have completed. The real cluster is not changed."""
     members, placements = dict(state.members), dict(state.placements)
@@ -71,18 +71,18 @@ def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
             raise InvariantViolation("a step that is no record of group 0")
         args: list[Any] = record.args
         if record.op == SystemOp.PLACE:
-            placed: list[PlacedReplica] = []
+            placement: list[PlacedReplica] = []
             for row in unpack(record.body)[1]:
                 replica = PlacedReplica(*row)
                 if not replica.replica:
                     replica = replica._replace(replica=ReplicaId(next_replica))
                     next_replica += 1
                 if replica.role != ReplicaRole.LEAVING:
-                    placed.append(replica)
-            placements[GroupId(args[0])] = tuple(placed)
+                    placement.append(replica)
+            placements[GroupId(args[0])] = tuple(placement)
         elif record.op == SystemOp.MEMBER:
             node = NodeId(args[0])
-            members[node] = Member(node, args[2], NodeId(args[3]), labels_of(unpack(record.body)))
+            members[node] = Member(node, args[2], NodeId(args[3]), labels_from_flat_list(unpack(record.body)))
         elif record.op == SystemOp.FORGET:
             del members[NodeId(args[0])], nodes[NodeId(args[0])]
         elif record.op == SystemOp.SETTING:
@@ -95,19 +95,19 @@ def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
             next_move += 1
             for slot in slots_to_move(record.body):
                 owners[slot] = args[2]
-    old = state.shard_map
+    old_map = state.shard_map
     groups = {
-        group: GroupInfo(group, tuple((replica.replica, replica.node) for replica in placed))
-        for group, placed in placements.items()
+        group: GroupInfo(group, tuple((replica.replica, replica.node) for replica in placement))
+        for group, placement in placements.items()
     }
     shard_map = ShardMap(
-        version=old.version + 1,
-        cluster_id=old.cluster_id,
-        salt=old.salt,
+        version=old_map.version + 1,
+        cluster_id=old_map.cluster_id,
+        salt=old_map.salt,
         nodes=nodes,
         groups=groups,
         owners=owners,
-        epochs=old.epochs,
+        epochs=old_map.epochs,
     )
     return state._replace(
         shard_map=shard_map,

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.shards.engine.balancing.nodes import replicas_wanted, uses_of, zone_by_host
+from quorate.shards.engine.balancing.nodes import build_node_usages, replicas_wanted, zone_by_host
 from quorate.shards.engine.balancing.steps import Observations, voters_sum
 from quorate.shards.engine.balancing.survival import critical_zones
 from quorate.shards.engine.balancing.system_group import system_voters_wanted
@@ -21,29 +21,29 @@ class Rules:
 
     def __init__(self, state: ClusterState) -> None:
         self._placements: Final = state.placements
-        self._nodes: Final = uses_of(state, Observations({}, None, {}))
-        active = {use.host for use in self._nodes.values() if use.state == NodeState.ACTIVE}
-        self._has_zones: Final = len({use.zone for use in self._nodes.values()}) > 1
-        self._wanted: Final = min(replicas_wanted(state), len(active))
-        self._wanted_in_system: Final = system_voters_wanted(state, self._nodes)
-        self._active: Final = zone_by_host(self._nodes)
+        self._nodes: Final = build_node_usages(state, Observations({}, None, {}))
+        active_hosts = {usage.host for usage in self._nodes.values() if usage.state == NodeState.ACTIVE}
+        self._has_zones: Final = len({usage.zone for usage in self._nodes.values()}) > 1
+        self._voters_wanted: Final = min(replicas_wanted(state), len(active_hosts))
+        self._system_voters_wanted: Final = system_voters_wanted(state, self._nodes)
+        self._zone_by_host: Final = zone_by_host(self._nodes)
         """The zone of each host that takes replicas."""
 
-    def broken(self, group: GroupId, voters: Iterable[NodeId]) -> str:
+    def find_broken_rule(self, group: GroupId, voters: Iterable[NodeId]) -> str:
         """Returns the name of the first placement rule that a group breaks if its voters are on these nodes,
         or an empty string. The rules are ``hosts`` (no two voters on one host), ``copies`` (enough voters)
         and ``zones`` (an even spread over zones)."""
-        known = [self._nodes[node] for node in voters if node in self._nodes]
-        uses = [use for use in known if use.state != NodeState.LOST]
-        hosts = {use.host for use in uses}
-        if len(hosts) < len(uses):
+        known_nodes = [self._nodes[node] for node in voters if node in self._nodes]
+        usages = [usage for usage in known_nodes if usage.state != NodeState.LOST]
+        hosts = {usage.host for usage in usages}
+        if len(hosts) < len(usages):
             return Rule.HOSTS
-        if len(uses) < (self._wanted_in_system if group == SYSTEM_GROUP else self._wanted):
+        if len(usages) < (self._system_voters_wanted if group == SYSTEM_GROUP else self._voters_wanted):
             return Rule.COPIES
-        if self._has_zones and uses:
-            taken = Counter(use.zone for use in uses)
-            free = {zone for host, zone in self._active.items() if host not in hosts}
-            if any(taken[zone] + 2 <= max(taken.values()) for zone in free):
+        if self._has_zones and usages:
+            voters_by_zone = Counter(usage.zone for usage in usages)
+            zones_with_free_host = {zone for host, zone in self._zone_by_host.items() if host not in hosts}
+            if any(voters_by_zone[zone] + 2 <= max(voters_by_zone.values()) for zone in zones_with_free_host):
                 return Rule.ZONES
         return ""
 
@@ -52,25 +52,27 @@ class Rules:
         the cluster has only one zone."""
         if not self._has_zones:
             return []
-        distinct = {
-            frozenset([replica.node for replica in placed if replica.role == ReplicaRole.VOTER])
-            for placed in self._placements.values()
+        voter_sets = {
+            frozenset([replica.node for replica in placement if replica.role == ReplicaRole.VOTER])
+            for placement in self._placements.values()
         }
         zones: set[str] = set()
-        for voters in distinct:
+        for voters in voter_sets:
             zones |= critical_zones([self._nodes[node].location for node in voters])
         return sorted(zones - {""})
 
-    def replicas_left(self, reported: Mapping[GroupId, int]) -> int:
+    def replicas_left(self, reported_voters: Mapping[GroupId, int]) -> int:
         """Returns how many replicas must still be added to or removed from the data groups, plus one for each
-        membership change in progress. ``reported`` has, for each group, the sum of its voters' replica ids as
-        its leader reported it. A sum that differs from the placement shows a change in progress."""
-        left = 0
-        for group, placed in self._placements.items():
+        membership change in progress. ``reported_voters`` has, for each group, the sum of its voters' replica
+        ids as its leader reported it. A sum that differs from the placement shows a change in progress."""
+        remaining = 0
+        for group, placement in self._placements.items():
             if group != SYSTEM_GROUP:
-                voters = [replica for replica in placed if replica.role == ReplicaRole.VOTER]
-                kept = [replica for replica in voters if self._nodes[replica.node].state != NodeState.LOST]
-                left += abs(len(kept) - self._wanted)
-                if len(voters) < len(placed) or reported.get(group) != voters_sum(placed):
-                    left += 1
-        return left
+                voters = [replica for replica in placement if replica.role == ReplicaRole.VOTER]
+                surviving_voters = [
+                    replica for replica in voters if self._nodes[replica.node].state != NodeState.LOST
+                ]
+                remaining += abs(len(surviving_voters) - self._voters_wanted)
+                if len(voters) < len(placement) or reported_voters.get(group) != voters_sum(placement):
+                    remaining += 1
+        return remaining

@@ -18,7 +18,7 @@ from quorate.shards.replica.system.state import ClusterState, Setting
 EVEN: Final = "even"
 
 
-def emptied_groups(state: ClusterState) -> dict[GroupId, GroupId]:
+def get_groups_to_empty(state: ClusterState) -> dict[GroupId, GroupId]:
     """Maps each group that is to be removed to the group that gets its slots. The value 0 means that all
     remaining groups share the slots."""
     targets: dict[GroupId, GroupId] = {}
@@ -28,7 +28,7 @@ def emptied_groups(state: ClusterState) -> dict[GroupId, GroupId]:
     return targets
 
 
-def missing_groups(state: ClusterState) -> int:
+def count_missing_groups(state: ClusterState) -> int:
     """Returns how many groups must still be created to finish the automatic doubling of the number of
     groups."""
     wanted: int = state.settings.get(Setting.AUTO_GROUPS, 0)
@@ -39,17 +39,17 @@ class SlotPlanner:
     """Plans the slot moves that even out the groups or empty a group, and deletes emptied groups. A setting
     in group 0 requests such work, and the planner clears the setting when the work is done."""
 
-    __slots__ = ("_owners", "_request", "_wanted")
+    __slots__ = ("_owners", "_request", "_target_owners")
 
     def __init__(self) -> None:
         self._request: tuple[object, ...] = ()
         """The inputs from which ``_wanted`` was computed: the requested work, and the number of groups."""
-        self._wanted: list[int] = []
+        self._target_owners: list[int] = []
         """The group that should own each slot."""
         self._owners: list[int] = []
         """The owner of each slot at the last plan, as if all moves had ended."""
 
-    def following(self, state: ClusterState) -> list[Step]:
+    def plan_next_move(self, state: ClusterState) -> list[Step]:
         """Returns the balancer's next steps for slots, like :meth:`plan`, but starts at most one slot move.
 
         Group 0 accepts that move only if no other move has begun since ``state``, which guards against a
@@ -62,33 +62,36 @@ class SlotPlanner:
     def plan(self, state: ClusterState, limits: Limits) -> list[Step]:
         """Returns the next steps that spread the slots evenly, or that empty and delete groups. The list is
         empty if neither was requested, or if new groups must be created first."""
-        emptied = emptied_groups(state)
-        evens = state.settings.get(Setting.SLOTS) == EVEN
-        if not (emptied or evens) or missing_groups(state):
+        emptied = get_groups_to_empty(state)
+        wants_even = state.settings.get(Setting.SLOTS) == EVEN
+        if not (emptied or wants_even) or count_missing_groups(state):
             return []
         steps: list[Step] = []
         owners = list(state.shard_map.owners)
         sources: set[GroupId] = set()
-        busy: set[GroupId] = set()
+        busy_groups: set[GroupId] = set()
         for move in state.moves.values():
             sources.add(move.source)
-            busy.update((move.source, move.target))
+            busy_groups.update((move.source, move.target))
             for slot in move.slots:
                 owners[slot] = move.target
-        owning = set(owners)
+        groups_with_slots = set(owners)
         for group in emptied:
             name = f"{Setting.EMPTY}{group}"
             if group not in state.placements:
                 steps.append(Step(setting_record(name, None), f"group {group} is removed"))
-            elif group not in owning and group not in busy:
+            elif group not in groups_with_slots and group not in busy_groups:
                 steps.append(Step(delete_group_record(group), f"group {group} has no slots any more"))
-        request = (evens, tuple(emptied.items()), state.next_group, len(state.placements))
-        if request != self._request or not _is_on_course(self._owners, owners, self._wanted):
-            self._request, self._wanted = request, _wanted(state, owners, emptied, evens=evens)
+        request = (wants_even, tuple(emptied.items()), state.next_group, len(state.placements))
+        if request != self._request or not _is_on_course(self._owners, owners, self._target_owners):
+            self._request, self._target_owners = (
+                request,
+                _compute_target_owners(state, owners, emptied, evens=wants_even),
+            )
         self._owners = owners
-        if evens and not state.moves and self._wanted == owners:
+        if wants_even and not state.moves and self._target_owners == owners:
             steps.append(Step(setting_record(Setting.SLOTS, None), "the groups' slots are even"))
-        return steps + _moves(state, owners, self._wanted, sources, limits)
+        return steps + _plan_moves(state, owners, self._target_owners, sources, limits)
 
 
 def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bool:
@@ -104,19 +107,19 @@ def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bo
     )
 
 
-def slots_left(state: ClusterState) -> int:
+def count_slots_to_move(state: ClusterState) -> int:
     """Returns how many slots must still move, in order to finish the moves in progress and any requested
     rebalancing or removal of groups."""
     moving = sum(len(move.slots) for move in state.moves.values())
-    emptied, evens = emptied_groups(state), state.settings.get(Setting.SLOTS) == EVEN
-    if not emptied and not evens:
+    emptied, wants_even = get_groups_to_empty(state), state.settings.get(Setting.SLOTS) == EVEN
+    if not emptied and not wants_even:
         return moving
     owners = list(state.shard_map.owners)
-    wanted = _wanted(state, owners, emptied, evens=evens)
-    return max(moving, sum(owner != target for owner, target in zip(owners, wanted, strict=True)))
+    target_owners = _compute_target_owners(state, owners, emptied, evens=wants_even)
+    return max(moving, sum(owner != target for owner, target in zip(owners, target_owners, strict=True)))
 
 
-def _wanted(
+def _compute_target_owners(
     state: ClusterState, owners: list[int], emptied: Mapping[GroupId, GroupId], *, evens: bool
 ) -> list[int]:
     """Returns, for each slot, the group that should own it. ``owners`` has the current owners. ``emptied``
@@ -125,71 +128,73 @@ def _wanted(
     staying = [group for group in state.placements if group != SYSTEM_GROUP and group not in emptied]
     if not staying:
         return owners
-    there = frozenset(staying)
+    staying_set = frozenset(staying)
     merged: list[int | None] = []
-    shares = evens
+    must_rebalance = evens
     for owner in owners:
         target = emptied.get(GroupId(owner), GroupId(owner))
-        if target in there:
+        if target in staying_set:
             merged.append(target)
         else:
             merged.append(None)
-            shares = True
-    if not shares:
+            must_rebalance = True
+    if not must_rebalance:
         return [owner for owner in merged if owner is not None]
-    return _in_few_moves(owners, rebalance(merged, staying))
+    return _consolidate_moves(owners, rebalance(merged, staying))
 
 
-def _in_few_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
+def _consolidate_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
     """Rearranges a planned assignment of slots so that it takes fewer moves. ``owners`` has each slot's
     current group, ``wanted`` its planned group, and the result its new planned group.
 
     Each group ends up with as many slots as in ``wanted``, but gives its slots to only a few other groups. So
     a move has hundreds of slots, not tens.
     """
-    giving: dict[int, list[int]] = {}
-    lacking: dict[int, int] = {}
+    slots_by_source: dict[int, list[int]] = {}
+    demand_by_target: dict[int, int] = {}
     for slot, target in enumerate(wanted):
         if owners[slot] != target:
-            giving.setdefault(owners[slot], []).append(slot)
-            lacking[target] = lacking.get(target, 0) + 1
+            slots_by_source.setdefault(owners[slot], []).append(slot)
+            demand_by_target[target] = demand_by_target.get(target, 0) + 1
     new_owners = list(owners)
-    targets = sorted(lacking, reverse=True)
-    for source in sorted(giving):
-        slots = giving[source]
+    targets = sorted(demand_by_target, reverse=True)
+    for source in sorted(slots_by_source):
+        slots = slots_by_source[source]
         shares: list[tuple[int, int]] = []
-        left = len(slots)
-        while left:
-            count = min(left, lacking[targets[-1]])
+        unassigned = len(slots)
+        while unassigned:
+            count = min(unassigned, demand_by_target[targets[-1]])
             shares.append((targets[-1], count))
-            left -= count
-            lacking[targets[-1]] -= count
-            if not lacking[targets[-1]]:
+            unassigned -= count
+            demand_by_target[targets[-1]] -= count
+            if not demand_by_target[targets[-1]]:
                 targets.pop()
         # Interleave the targets, so that each target's slots are evenly spaced among the source's slots.
-        turns = sorted([((at + 0.5) / count, target) for target, count in shares for at in range(count)])
+        turns = sorted(
+            [((index + 0.5) / count, target) for target, count in shares for index in range(count)]
+        )
         for slot, (_, target) in zip(slots, turns, strict=True):
             new_owners[slot] = target
     return new_owners
 
 
-def _moves(
+def _plan_moves(
     state: ClusterState, owners: list[int], wanted: list[int], sources: set[GroupId], limits: Limits
 ) -> list[Step]:
     """Returns the balancer's steps that start moving slots from their current groups (``owners``) to their
     intended groups (``wanted``), the largest move first. Both lists are indexed by slot. A group gives slots
     away in only one move at a time, and ``sources`` has the groups that are already doing so."""
-    room = limits.moves - len(state.moves)
-    if room <= 0 or owners == wanted:
+    moves_allowed = limits.moves - len(state.moves)
+    if moves_allowed <= 0 or owners == wanted:
         return []
-    pairs: dict[tuple[GroupId, GroupId], list[int]] = {}
+    slots_by_route: dict[tuple[GroupId, GroupId], list[int]] = {}
     for slot, owner in enumerate(owners):
         if wanted[slot] != owner:
-            pairs.setdefault((GroupId(owner), GroupId(wanted[slot])), []).append(slot)
+            slots_by_route.setdefault((GroupId(owner), GroupId(wanted[slot])), []).append(slot)
     steps: list[Step] = []
-    for _, source, target in sorted([(-len(slots), *pair) for pair, slots in pairs.items()]):
-        if len(steps) < room and source not in sources:
-            slots = pairs[source, target][: limits.move_slots]
+    for _, source, target in sorted([(-len(slots), *pair) for pair, slots in slots_by_route.items()]):
+        if len(steps) < moves_allowed and source not in sources:
+            slots = slots_by_route[source, target][: limits.move_slots]
             sources.add(source)
             record = begin_move_record(state.next_move + len(steps), source, target, slots)
             steps.append(Step(record, f"{len(slots)} slots move from group {source} to group {target}"))

@@ -16,13 +16,13 @@ from typing import Final
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.balancing.delays import PERIOD_MS, PERIODS, Period
 from quorate.shards.engine.balancing.steps import Observations, Step
-from quorate.shards.replica.system.drains import SlowMark, drained_nodes, on_same_hosts, slow_mark
+from quorate.shards.replica.system.drains import SlowMark, drained_nodes, nodes_on_same_hosts, read_slow_mark
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.records import setting_record
 from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 SLOW_PERIODS_MIN: Final = PERIODS - 1
-SLOWER_TIMES: Final = 5
+SLOWDOWN_FACTOR: Final = 5
 SYNC_MS_MIN: Final = 50
 WAITING_MIN: Final = 400
 """A node counts as starved of CPU only if it waits for a CPU for at least this many thousandths of the
@@ -52,7 +52,7 @@ class SlowNodes:
         self.calm_s = 0.0
         """The seconds since a host was last drained or undrained, or since the drained host was last slow."""
 
-    def reported(self, now_ms: int, node: NodeId, periods: list[Period]) -> None:
+    def on_report(self, now_ms: int, node: NodeId, periods: list[Period]) -> None:
         """Stores a node's latest disk and CPU latency report."""
         self._reports[node] = (now_ms, periods)
 
@@ -61,35 +61,35 @@ class SlowNodes:
         self._reports.clear()
         self._mark, self.causes, self.calm_s = None, {}, 0.0
 
-    def note_undrain(self, now_ms: int, state: ClusterState) -> None:
+    def detect_ended_drain(self, now_ms: int, state: ClusterState) -> None:
         """Detects nodes that may lead again after the balancer had drained them (taken their leaderships
         away) for being slow. Their latency measurements from before then are ignored. Every node calls this
         regularly, since the end of a drain may make it the leader of group 0."""
-        drained = on_same_hosts(state, [slow_mark(state).node])
+        drained = nodes_on_same_hosts(state, [read_slow_mark(state).node])
         for node in self._drained:
             if node not in drained:
                 self._judged_from_ms[node] = now_ms + PERIODS * PERIOD_MS
         self._drained = drained
 
-    def judge(self, now_ms: int, state: ClusterState, away: Container[NodeId]) -> None:
+    def update_slow_nodes(self, now_ms: int, state: ClusterState, away: Container[NodeId]) -> None:
         """Decides from the recent latency reports which nodes are slow, ignoring the disconnected nodes in
         ``away``. Stores an explanation for each slow node in :attr:`causes`. Also updates :attr:`calm_s`, the
         timer that decides when a host that was slow may lead again."""
-        nodes = _serving(state, away)
+        nodes = _list_serving_nodes(state, away)
         hosts = {node: host_of_node(state.shard_map.nodes[node].name) for node in nodes}
         reports = {
             node: periods
             for node, (at_ms, periods) in self._reports.items()
             if node in hosts and now_ms - at_ms <= _REPORT_VALID_MS
         }
-        mark = slow_mark(state)
-        self.note_undrain(now_ms, state)
+        mark = read_slow_mark(state)
+        self.detect_ended_drain(now_ms, state)
         self.causes = {
             node: cause
             for node, cause in find_slow(hosts, reports).items()
             if now_ms >= self._judged_from_ms.get(node, now_ms)
         }
-        if mark != self._mark or any(node in self.causes for node in on_same_hosts(state, [mark.node])):
+        if mark != self._mark or any(node in self.causes for node in nodes_on_same_hosts(state, [mark.node])):
             self._mark, self._calm_since_ms = mark, now_ms
         self.calm_s = (now_ms - self._calm_since_ms) / 1000
 
@@ -100,21 +100,21 @@ def find_slow(hosts: Mapping[NodeId, str], reports: Mapping[NodeId, Sequence[Per
     ``reports`` has each node's recent measurements."""
     medians = {node: _median(periods) for node, periods in reports.items()}
     causes: dict[NodeId, str] = {}
-    for node, own in medians.items():
-        if own.sync_ms < SYNC_MS_MIN and own.waiting < WAITING_MIN:
+    for node, median in medians.items():
+        if median.sync_ms < SYNC_MS_MIN and median.waiting < WAITING_MIN:
             continue
         others = [other for other, host in hosts.items() if host != hosts[node]]
-        known = [medians[other] for other in others if other in medians]
-        if 2 * len(known) <= len(others):
+        other_medians = [medians[other] for other in others if other in medians]
+        if 2 * len(other_medians) <= len(others):
             continue
-        usual = _median(known)
-        sync_limit_ms = max(SYNC_MS_MIN, SLOWER_TIMES * usual.sync_ms)
-        if sum(_is_starved(period, usual) for period in reports[node]) >= SLOW_PERIODS_MIN:
+        baseline = _median(other_medians)
+        sync_limit_ms = max(SYNC_MS_MIN, SLOWDOWN_FACTOR * baseline.sync_ms)
+        if sum(_is_starved(period, baseline) for period in reports[node]) >= SLOW_PERIODS_MIN:
             causes[node] = (
-                f"it waits for a CPU {own.waiting // 10} % of the time, other nodes {usual.waiting // 10} %"
+                f"it waits for a CPU {median.waiting // 10} % of the time, other nodes {baseline.waiting // 10} %"
             )
         elif sum(period.sync_ms >= sync_limit_ms for period in reports[node]) >= SLOW_PERIODS_MIN:
-            causes[node] = f"its disk takes {own.sync_ms} ms for a sync, other disks {usual.sync_ms} ms"
+            causes[node] = f"its disk takes {median.sync_ms} ms for a sync, other disks {baseline.sync_ms} ms"
     return causes
 
 
@@ -127,16 +127,18 @@ def _median(periods: Sequence[Period]) -> Period:
     )
 
 
-def _is_starved(own: Period, usual: Period) -> bool:
-    """Whether a node with the measurements ``own`` is starved of CPU, compared with the other nodes' median
-    ``usual``. Where all nodes compete for CPUs, the busiest waits longest. So a starved node must also wait
-    far longer than the others for each second of CPU time that it gets."""
-    if own.waiting < max(WAITING_MIN, 2 * own.running, 3 * usual.waiting // 2):
+def _is_starved(period: Period, baseline: Period) -> bool:
+    """Whether a node with the measurements ``period`` is starved of CPU, compared with the other nodes'
+    median ``baseline``. Where all nodes compete for CPUs, the busiest waits longest. So a starved node must
+    also wait far longer than the others for each second of CPU time that it gets."""
+    if period.waiting < max(WAITING_MIN, 2 * period.running, 3 * baseline.waiting // 2):
         return False
-    return own.waiting * max(1, usual.running) >= SLOWER_TIMES * usual.waiting * max(1, own.running)
+    return period.waiting * max(1, baseline.running) >= SLOWDOWN_FACTOR * baseline.waiting * max(
+        1, period.running
+    )
 
 
-def _serving(state: ClusterState, away: Container[NodeId]) -> list[NodeId]:
+def _list_serving_nodes(state: ClusterState, away: Container[NodeId]) -> list[NodeId]:
     return [
         node
         for node, member in state.members.items()
@@ -144,22 +146,26 @@ def _serving(state: ClusterState, away: Container[NodeId]) -> list[NodeId]:
     ]
 
 
-def plan_drain(state: ClusterState, seen: Observations) -> list[Step]:
+def plan_drain(state: ClusterState, observations: Observations) -> list[Step]:
     """Returns a balancer step that drains a slow host (moves its leaderships away), or that lets a recovered
     host lead again. The list is empty if neither is due."""
-    mark, infos = slow_mark(state), state.shard_map.nodes
-    if on_same_hosts(state, [mark.node]):
+    mark, infos = read_slow_mark(state), state.shard_map.nodes
+    if nodes_on_same_hosts(state, [mark.node]):
         hold_s = HOLD_S << min(mark.times - 1, DOUBLINGS_MAX)
-        if seen.calm_s < hold_s:
+        if observations.calm_s < hold_s:
             return []
         host = host_of_node(infos[NodeId(mark.node)].name)
         reason = f"{host} may lead again: it has not been slow for {hold_s // 60} minutes"
         return [Step(setting_record(Setting.SLOW, [0, mark.times]), reason)]
     drained = drained_nodes(state)
-    leading = {node for node in _serving(state, seen.away_s) if node not in drained}
-    for node, cause in sorted(seen.slow.items()):
-        if node in leading and leading.difference(on_same_hosts(state, seen.slow)):
-            times = 1 if seen.calm_s >= FORGET_S else mark.times + 1
+    eligible_leaders = {
+        node for node in _list_serving_nodes(state, observations.away_s) if node not in drained
+    }
+    for node, cause in sorted(observations.slow.items()):
+        if node in eligible_leaders and eligible_leaders.difference(
+            nodes_on_same_hosts(state, observations.slow)
+        ):
+            drain_count = 1 if observations.calm_s >= FORGET_S else mark.times + 1
             reason = f"{host_of_node(infos[node].name)} is drained of its leaderships: {cause}"
-            return [Step(setting_record(Setting.SLOW, [node, times]), reason)]
+            return [Step(setting_record(Setting.SLOW, [node, drain_count]), reason)]
     return []

@@ -64,11 +64,11 @@ class Step(NamedTuple):
     """The new placement of ``group``."""
 
 
-def voters_sum(placed: Sequence[PlacedReplica]) -> int:
+def voters_sum(placement: Sequence[PlacedReplica]) -> int:
     """Returns the sum of the replica ids of a placement's voters. A group reports this checksum once its
     membership matches the placement."""
     total = 0
-    for replica in placed:
+    for replica in placement:
         if replica.role == ReplicaRole.VOTER:
             total += replica.replica
     return total

@@ -30,18 +30,20 @@ class Survival(NamedTuple):
     zones: int
 
 
-def survival(voters: Sequence[Location]) -> Survival:
+def compute_survival(voters: Sequence[Location]) -> Survival:
     """Returns how many more nodes, hosts or zones may fail, in the worst case, while a group with these
     voters keeps its majority."""
     up = [voter for voter in voters if voter.is_up]
     margin = len(up) - (len(voters) // 2 + 1)
     hosts, zones = [voter.host for voter in up], [voter.zone for voter in up]
-    return Survival(margin, _failures(hosts, margin), _failures(zones, margin))
+    return Survival(
+        margin, _count_tolerated_failures(hosts, margin), _count_tolerated_failures(zones, margin)
+    )
 
 
 def critical_zones(voters: Sequence[Location]) -> set[str]:
     """Returns the zones whose failure would leave a group with these voters without a majority."""
-    margin = survival(voters).nodes
+    margin = compute_survival(voters).nodes
     counts = Counter([voter.zone for voter in voters if voter.is_up])
     return {zone for zone, count in counts.items() if count > margin}
 
@@ -49,15 +51,15 @@ def critical_zones(voters: Sequence[Location]) -> set[str]:
 def best_survival(zone_by_host: Mapping[str, str], copies: int) -> Survival:
     """Returns how many failures of nodes, hosts and zones a group with ``copies`` voters survives, if the
     voters are on different hosts of ``zone_by_host`` and spread evenly over the zones."""
-    taken: dict[str, int] = {}
+    hosts_in_zone: dict[str, int] = {}
     ranked: list[tuple[int, str, str]] = []
     for host, zone in zone_by_host.items():
-        taken[zone] = taken.get(zone, 0) + 1
-        ranked.append((taken[zone], zone, host))
-    return survival([Location(host, zone) for _, zone, host in sorted(ranked)[:copies]])
+        hosts_in_zone[zone] = hosts_in_zone.get(zone, 0) + 1
+        ranked.append((hosts_in_zone[zone], zone, host))
+    return compute_survival([Location(host, zone) for _, zone, host in sorted(ranked)[:copies]])
 
 
-def _failures(domains: Iterable[str], margin: int) -> int:
+def _count_tolerated_failures(domains: Iterable[str], margin: int) -> int:
     """Returns how many failure domains (hosts or zones) may fail in the worst case, if the group can lose
     ``margin`` voters. ``domains`` lists each voter's domain."""
     failures = 0

@@ -11,10 +11,10 @@ from quorate.shards.engine.context import NodeContext
 from quorate.shards.engine.copying.wire import RoomReport, SpaceRequest, Stage, decode_request, encode_grant
 from quorate.shards.replica.interfaces.effects import Priority
 
-JUDGE_MS: Final = 100
-LAPSE_MS: Final = 5000
+RECHECK_INTERVAL_MS: Final = 100
+REQUEST_EXPIRY_MS: Final = 5000
 """A request for disk space expires if its sender has not repeated it for this long."""
-WARY_MS: Final = 600_000
+CAUTION_PERIOD_MS: Final = 600_000
 """For this long after a copy has run out of disk space, it is admitted again only if there is more free space
 than it requests. During this time, the store also reclaims the space of deleted rows sooner."""
 SHOWN_MAX: Final = 256
@@ -29,7 +29,7 @@ class _IncomingCopy:
         """The bytes that all rows of the copy will take on this node's disk."""
         self.heard_ms = 0
         self.is_granted = False
-        self.extra = 0
+        self.extra_bytes = 0
         """A safety margin in bytes, added to the request after the copy has run out of disk space. Without
         the margin, a copy would restart forever if it takes more space than it requests, or if other
         processes write to the same disk."""
@@ -48,11 +48,11 @@ class _IncomingCopy:
         return self.is_granted and self.request.stage == Stage.STARTED
 
     @property
-    def needed(self) -> int:
+    def needed_bytes(self) -> int:
         """The bytes that the copy has yet to write to this node's disk."""
         request = self.request
         if not self.is_running:
-            return self.size + self.extra
+            return self.size + self.extra_bytes
         return self.size * max(0, request.size - request.copied) // max(1, request.size)
 
 
@@ -73,10 +73,10 @@ class IncomingCopies:
         self._outbox: Final = context.outbox
         self._abandon_snapshot: Final = abandon_snapshot
         self._copies: dict[tuple[NodeId, int], _IncomingCopy] = {}
-        self._judge_at_ms = 0
+        self._next_check_ms = 0
         self._wants_room_until_ms = 0
 
-    def requested(self, now_ms: int, node: NodeId, payload: bytes) -> None:
+    def on_space_request(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Answers a peer's SPACE_REQUEST section. Raises ProtocolError."""
         request = decode_request(payload)
         if request.stage == Stage.ENDED:
@@ -96,7 +96,7 @@ class IncomingCopies:
             copy = self._copies[key] = _IncomingCopy(request)
         copy.request, copy.heard_ms = request, now_ms
         if is_new:
-            self._judge(now_ms)
+            self._update_grants(now_ms)
         return copy.is_granted if copy.is_measured else None
 
     def forget(self, node: NodeId, number: int) -> None:
@@ -105,42 +105,42 @@ class IncomingCopies:
 
     def tick(self, now_ms: int) -> None:
         """Drops expired requests, and checks the remaining requests against the free disk space."""
-        if self._copies and now_ms >= self._judge_at_ms:
+        if self._copies and now_ms >= self._next_check_ms:
             self._copies = {
-                key: copy for key, copy in self._copies.items() if now_ms - copy.heard_ms < LAPSE_MS
+                key: copy for key, copy in self._copies.items() if now_ms - copy.heard_ms < REQUEST_EXPIRY_MS
             }
-            self._judge(now_ms)
+            self._update_grants(now_ms)
         self._disk.wants_room = now_ms < self._wants_room_until_ms
 
-    def _judge(self, now_ms: int) -> None:
-        self._judge_at_ms = now_ms + JUDGE_MS
-        room, promised = self._disk.room, 0
+    def _update_grants(self, now_ms: int) -> None:
+        self._next_check_ms = now_ms + RECHECK_INTERVAL_MS
+        room, promised_bytes = self._disk.room, 0
         for copy in sorted(self._copies.values(), key=_precedence):
             if not copy.is_measured:
                 continue
             if now_ms >= copy.extra_until_ms:
-                copy.extra = 0
+                copy.extra_bytes = 0
             if room is None:
                 copy.is_granted = True
                 continue
-            copy.size = room.size_here(copy.request.size, copy.request.stored)
+            copy.size = room.estimate_disk_size(copy.request.size, copy.request.stored)
             if not copy.is_running:
-                copy.is_granted = not room.lacks(promised + copy.needed)
-            elif not room.lets_finish(copy.size, promised + copy.needed):
+                copy.is_granted = not room.missing_bytes(promised_bytes + copy.needed_bytes)
+            elif not room.can_finish_copy(copy.size, promised_bytes + copy.needed_bytes):
                 self._revoke(now_ms, copy)
             if copy.is_granted:
-                promised += copy.needed
+                promised_bytes += copy.needed_bytes
             else:
-                self._wants_room_until_ms = now_ms + WARY_MS
+                self._wants_room_until_ms = now_ms + CAUTION_PERIOD_MS
 
     def _revoke(self, now_ms: int, copy: _IncomingCopy) -> None:
         request = copy.request
         copy.is_granted = False
-        copy.extra += copy.size // 2
-        copy.extra_until_ms = now_ms + WARY_MS
-        what = "moving slots" if request.move else "a snapshot"
+        copy.extra_bytes += copy.size // 2
+        copy.extra_until_ms = now_ms + CAUTION_PERIOD_MS
+        description = "moving slots" if request.move else "a snapshot"
         self._outbox.log_warning(
-            f"the disk has no room left for {what} of group {request.group}; it is abandoned"
+            f"the disk has no room left for {description} of group {request.group}; it is abandoned"
         )
         if not request.move:  # The rows of a move are replicated state, which only its sender can delete.
             self._abandon_snapshot(request.group)
@@ -156,18 +156,20 @@ class IncomingCopies:
         room, copies = self._disk.room, self._copies.values()
         if room is None or not self.is_waiting:
             return 0
-        return room.lacks(sum([copy.needed for copy in copies]))
+        return room.missing_bytes(sum([copy.needed_bytes for copy in copies]))
 
     def report(self) -> RoomReport | None:
         """Returns this node's report of its disk space for the balancer, or None if the disk has no limit."""
         room, copies = self._disk.room, self._copies.values()
         if room is None:
             return None
-        promised = sum([copy.needed for copy in copies if copy.is_granted])
+        promised_bytes = sum([copy.needed_bytes for copy in copies if copy.is_granted])
         refused = {
-            copy.request.group: copy.needed for copy in copies if copy.is_refused and not copy.request.move
+            copy.request.group: copy.needed_bytes
+            for copy in copies
+            if copy.is_refused and not copy.request.move
         }
-        return RoomReport(room._replace(spare=room.spare - promised), refused)
+        return RoomReport(room._replace(spare=room.spare - promised_bytes), refused)
 
     def describe(self) -> list[IncomingCopy]:
         """Describes the incoming snapshots and slot moves, for the node's status."""

@@ -8,7 +8,7 @@ from typing import Final
 ROW_COST_BYTES: Final = 768
 """The rate limit charges this many extra bytes for each row, since small rows take more CPU time than their
 size suggests."""
-_ARREARS_US: Final = 2000
+_CATCH_UP_US: Final = 2000
 """Work that starts late may catch up on at most this much lost time. This is needed because a node never
 wakes exactly on time."""
 
@@ -19,8 +19,8 @@ class Pace:
 
     __slots__ = ("_due_us", "_rate")
 
-    def __init__(self, bytes_a_second: int) -> None:
-        self._rate: Final = bytes_a_second
+    def __init__(self, bytes_per_second: int) -> None:
+        self._rate: Final = bytes_per_second
         self._due_us = 0
 
     def wait_ms(self, now_ms: int) -> int:
@@ -28,8 +28,8 @@ class Pace:
         now."""
         return max(0, (self._due_us + 999) // 1000 - now_ms)
 
-    def took(self, now_ms: int, size: int, rows: int = 0) -> None:
+    def charge(self, now_ms: int, size: int, rows: int = 0) -> None:
         """Counts ``size`` processed bytes toward the rate limit. Each of the ``rows`` in that data counts as
         ``ROW_COST_BYTES`` extra, which limits the CPU time for many small rows."""
         cost = size + rows * ROW_COST_BYTES
-        self._due_us = max(self._due_us, now_ms * 1000 - _ARREARS_US) + cost * 1_000_000 // self._rate
+        self._due_us = max(self._due_us, now_ms * 1000 - _CATCH_UP_US) + cost * 1_000_000 // self._rate

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.replica.interfaces.room import Room
-from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.messages.wire import SectionKind, encode_section
 
 
 class Stage:
@@ -60,7 +60,7 @@ _REFUSED: Final = struct.Struct(">IQ")
 
 def encode_request(request: SpaceRequest) -> bytes:
     """Encodes a SPACE_REQUEST section."""
-    return section(SectionKind.SPACE_REQUEST, _REQUEST.pack(*request))
+    return encode_section(SectionKind.SPACE_REQUEST, _REQUEST.pack(*request))
 
 
 def decode_request(payload: bytes) -> SpaceRequest:
@@ -72,7 +72,7 @@ def decode_request(payload: bytes) -> SpaceRequest:
 
 def encode_grant(number: int, is_granted: bool) -> bytes:
     """Encodes the GRANT section that answers the request with this number."""
-    return section(SectionKind.GRANT, _GRANT.pack(number, is_granted))
+    return encode_section(SectionKind.GRANT, _GRANT.pack(number, is_granted))
 
 
 def decode_grant(payload: bytes) -> tuple[int, bool]:
@@ -87,7 +87,7 @@ def decode_grant(payload: bytes) -> tuple[int, bool]:
 def encode_room(report: RoomReport) -> bytes:
     """Encodes a node's report of its disk space as a SPARE section."""
     refused = [_REFUSED.pack(group, size) for group, size in report.refused.items()]
-    return section(SectionKind.SPARE, _ROOM.pack(*report.room) + b"".join(refused))
+    return encode_section(SectionKind.SPARE, _ROOM.pack(*report.room) + b"".join(refused))
 
 
 def decode_room(payload: bytes) -> RoomReport:

@@ -8,33 +8,33 @@ from typing import Final
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.wire.answers import Cluster
-from quorate.shards.engine.health.copying import about_moves
-from quorate.shards.engine.health.drains import about_drains
+from quorate.shards.engine.health.copying import describe_moves
+from quorate.shards.engine.health.drains import find_drain_problems
 from quorate.shards.engine.health.facts import NodeRow, Settings
 from quorate.shards.engine.health.rates import GroupLoad
-from quorate.shards.engine.health.wording import Reason, by_host
+from quorate.shards.engine.health.wording import Reason, collapse_to_hosts
 from quorate.shards.replica.system.hosts import ZONE
 
 SURPLUS_GROUPS: Final = 4
 """If a cluster has shrunk and has at least this many groups per node, the status suggests removing groups."""
 
 
-def about_changes(cluster: Cluster, nodes: Sequence[NodeRow], is_on_database: bool) -> list[Reason]:
-    findings = about_drains(cluster)
+def find_ongoing_changes(cluster: Cluster, nodes: Sequence[NodeRow], is_on_database: bool) -> list[Reason]:
+    findings = find_drain_problems(cluster)
     if cluster["paused"]:
         effect = "Slots are not evened out" if is_on_database else "Lost replicas are not replaced"
         findings.append(Reason("warning", "The balancer is paused.", f"{effect} until `quorate resume`."))
     if cluster["moves"]:
-        findings.append(about_moves(cluster, nodes))
+        findings.append(describe_moves(cluster, nodes))
     elif (cluster["balancing"] and not is_on_database) or cluster["slots_left"] or cluster["changing_groups"]:
         findings.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
-    active = sum(node["state"] == "active" for node in cluster["nodes"])
+    active_count = sum(node["state"] == "active" for node in cluster["nodes"])
     # With fewer nodes than replicas, as after a restore, the cluster is about to grow again.
-    has_shrunk = cluster.get("nodes_left", 0) > 0 and active >= cluster["replicas"]
-    if cluster.get("auto_groups") and has_shrunk and cluster["groups"] >= SURPLUS_GROUPS * active:
+    has_shrunk = cluster.get("nodes_left", 0) > 0 and active_count >= cluster["replicas"]
+    if cluster.get("auto_groups") and has_shrunk and cluster["groups"] >= SURPLUS_GROUPS * active_count:
         text = f"The cluster has shrunk, but keeps its {cluster['groups']} groups."
-        more = 'Fewer groups take less CPU time: see `quorate group remove`, which ends groups = "auto".'
-        findings.append(Reason("info", text, more, "groups"))
+        advice = 'Fewer groups take less CPU time: see `quorate group remove`, which ends groups = "auto".'
+        findings.append(Reason("info", text, advice, "groups"))
     zone = cluster.get("leader_zone")
     if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):
         findings.append(
@@ -46,17 +46,17 @@ def about_changes(cluster: Cluster, nodes: Sequence[NodeRow], is_on_database: bo
             )
         )
     leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
-    for name in by_host(leaving, cluster["nodes"]):
+    for name in collapse_to_hosts(leaving, cluster["nodes"]):
         findings.append(Reason("info", f"{name} is being removed.", "", "nodes"))
     return findings
 
 
-def about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
+def find_stuck_group_removals(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
     """Warns if all data groups are being removed, which can never finish. A leader with an older release may
     have accepted such removals."""
     emptied = set(cluster.get("emptied_groups", []))
-    known = {group["group"] for group in groups} - {SYSTEM_GROUP}
-    if not known or not known <= emptied or len(known) < cluster["groups"]:
+    data_groups = {group["group"] for group in groups} - {SYSTEM_GROUP}
+    if not data_groups or not data_groups <= emptied or len(data_groups) < cluster["groups"]:
         return []
     return [
         Reason(
@@ -69,29 +69,29 @@ def about_emptied(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]
     ]
 
 
-def about_settings(settings: Settings, members: str) -> list[Reason]:
+def find_settings_problems(settings: Settings, member_noun: str) -> list[Reason]:
     findings = []
     if settings.get("unused_level") is not None:
         findings.append(
             Reason(
                 "info",
-                f"All {members} run the new release, but the cluster does not use its features yet.",
-                f"`quorate cluster upgrade` switches them on. After that, {members} cannot be downgraded.",
+                f"All {member_noun} run the new release, but the cluster does not use its features yet.",
+                f"`quorate cluster upgrade` switches them on. After that, {member_noun} cannot be downgraded.",
             )
         )
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
-        saved = backup["saved"]
-        why = backup["error"].removeprefix("quorate: ")
-        what = "is overdue" if backup["ended"] is None else "failed"
+        saved_at = backup["saved"]
+        error = backup["error"].removeprefix("quorate: ")
+        status = "is overdue" if backup["ended"] is None else "failed"
         findings.append(
             Reason(
                 "warning",
-                f"The last backup {what} on {backup['node']}: {why}.",
+                f"The last backup {status} on {backup['node']}: {error}.",
                 "No backup is known to have succeeded."
-                if saved is None
+                if saved_at is None
                 else "The last successful backup was at "
-                f"{datetime.fromtimestamp(saved, UTC).strftime('%Y-%m-%d %H:%M')} UTC.",
+                f"{datetime.fromtimestamp(saved_at, UTC).strftime('%Y-%m-%d %H:%M')} UTC.",
             )
         )
     for namespace, kinds in settings.get("full", {}).items():

@@ -36,15 +36,17 @@ def judge_copies(
     """
     replicas = _without_absent_learners(replicas, cluster)
     statuses = {node: answer["status"] for node, answer in answers.items()}
-    leaderless = [group for group, is_led in led_groups(statuses, connected, replicas).items() if not is_led]
-    misplaced, lacking = _misplaced(statuses), _lacking(statuses, replicas)
+    leaderless = [
+        group for group, is_led in check_leaders(statuses, connected, replicas).items() if not is_led
+    ]
+    misplaced, lagging_replicas = _collect_misplaced(statuses), _find_lagging_replicas(statuses, replicas)
     election_s = None if cluster is None else cluster.get("election_s")
     incomplete = {
-        *(group for _, group in lacking),
-        *_cut(replicas, links_of(statuses)),
-        *_at_risk(answers, replicas, misplaced),
+        *(group for _, group in lagging_replicas),
+        *_find_partitioned_groups(replicas, collect_links(statuses)),
+        *_find_groups_at_risk(answers, replicas, misplaced),
         *leaderless,
-        *progress.late(now_s, election_s),
+        *progress.find_late_groups(now_s, election_s),
     }
     is_stuck = any(
         cluster is None or 2 * sum(node in connected for node in replicas[group]) <= len(replicas[group])
@@ -62,13 +64,15 @@ def judge_copies(
         )
     )
     catching_up: dict[str, list[int]] = {}
-    for node, group in sorted(lacking if incomplete else progress.unproven_replicas):
+    for node, group in sorted(lagging_replicas if incomplete else progress.unproven_replicas):
         catching_up.setdefault(names.get(node, f"node {node}"), []).append(group)
     return Copies(
         misplaced=misplaced,
         incomplete=sorted(incomplete),
         is_stuck=is_stuck,
-        behind={names[node]: groups for node, groups in progress.stuck(now_s, election_s).items()},
+        behind={
+            names[node]: groups for node, groups in progress.find_stuck_replicas(now_s, election_s).items()
+        },
         have_majorities=have_majorities,
         catching_up=catching_up,
     )
@@ -87,21 +91,23 @@ def _without_absent_learners(
     return {**replicas, SYSTEM_GROUP: [node for node in replicas[SYSTEM_GROUP] if node not in learners]}
 
 
-def led_groups(
+def check_leaders(
     statuses: Statuses, connected: Container[int], replicas: Mapping[int, Sequence[int]]
 ) -> dict[int, bool]:
     """Returns whether each group has a leader. The leader may be too busy to answer, so its followers'
     reports count too. A group that appears in no status counts as leaderless only if all its nodes are down.
     ``replicas`` maps each group to its nodes, and ``connected`` has the nodes that are up."""
     has_live_node = {group: any(node in connected for node in nodes) for group, nodes in replicas.items()}
-    seen: dict[int, bool] = {}
+    has_reported_leader: dict[int, bool] = {}
     for status in statuses.values():
         for replica in status["groups"]:
-            seen[replica["group"]] = seen.get(replica["group"], False) or replica["leader"] is not None
-    return dict(sorted({**has_live_node, **seen}.items()))
+            has_reported_leader[replica["group"]] = (
+                has_reported_leader.get(replica["group"], False) or replica["leader"] is not None
+            )
+    return dict(sorted({**has_live_node, **has_reported_leader}.items()))
 
 
-def links_of(statuses: Statuses) -> dict[tuple[int, int], bool]:
+def collect_links(statuses: Statuses) -> dict[tuple[int, int], bool]:
     """Maps each pair (node, peer) to whether the node reports a connection to the peer. Only nodes that have
     answered appear as the first item."""
     return {
@@ -112,19 +118,23 @@ def links_of(statuses: Statuses) -> dict[tuple[int, int], bool]:
     }
 
 
-def _cut(replicas: Mapping[int, Sequence[int]], links: Mapping[tuple[int, int], bool]) -> list[int]:
+def _find_partitioned_groups(
+    replicas: Mapping[int, Sequence[int]], links: Mapping[tuple[int, int], bool]
+) -> list[int]:
     """Returns the groups in which two replicas cannot reach each other. ``replicas`` maps each group to its
     nodes, and ``links`` says for each pair of nodes whether they are connected. Links between followers count
     too, since the followers need each other once the leader stops."""
-    broken = [pair for pair, is_up in links.items() if not is_up]
+    broken_links = [pair for pair, is_up in links.items() if not is_up]
     return [
         group
         for group, nodes in replicas.items()
-        if any(node in nodes and other in nodes for node, other in broken)
+        if any(node in nodes and other in nodes for node, other in broken_links)
     ]
 
 
-def _lacking(statuses: Statuses, replicas: Mapping[int, Sequence[int]]) -> list[tuple[int, int]]:
+def _find_lagging_replicas(
+    statuses: Statuses, replicas: Mapping[int, Sequence[int]]
+) -> list[tuple[int, int]]:
     """Returns (node, group) for each replica that is missing or far behind. ``replicas`` maps each group to
     its nodes. A replica also counts as far behind if it lacks entries that another replica has already
     deleted from its log: these entries may be few, but large."""
@@ -133,23 +143,23 @@ def _lacking(statuses: Statuses, replicas: Mapping[int, Sequence[int]]) -> list[
         for node, status in statuses.items()
         for replica in status["groups"]
     }
-    needed: dict[int, int] = {}
+    required_index: dict[int, int] = {}
     for status in statuses.values():
         for replica in status["groups"]:
-            needed[replica["group"]] = max(
-                replica["commit"] - LAG_MAX, replica["first"] - 1, needed.get(replica["group"], 0)
+            required_index[replica["group"]] = max(
+                replica["commit"] - LAG_MAX, replica["first"] - 1, required_index.get(replica["group"], 0)
             )
     # A node with very many groups omits some from its status, so its replicas cannot be judged.
-    partial = {node for node, status in statuses.items() if status.get("groups_left_out")}
+    truncated_nodes = {node for node, status in statuses.items() if status.get("groups_left_out")}
     return [
         (node, group)
         for group, nodes in replicas.items()
         for node in nodes
-        if node not in partial and applied.get((node, group), -1) < needed.get(group, 0)
+        if node not in truncated_nodes and applied.get((node, group), -1) < required_index.get(group, 0)
     ]
 
 
-def _misplaced(statuses: Statuses) -> dict[str, list[int]]:
+def _collect_misplaced(statuses: Statuses) -> dict[str, list[int]]:
     """Returns, for each placement rule, the groups whose leaders report that they break it."""
     by_rule: dict[str, set[int]] = {}
     for status in statuses.values():
@@ -158,7 +168,7 @@ def _misplaced(statuses: Statuses) -> dict[str, list[int]]:
     return {rule: sorted(groups) for rule, groups in by_rule.items()}
 
 
-def _at_risk(
+def _find_groups_at_risk(
     answers: Mapping[int, NodeObservation],
     replicas: Mapping[int, Sequence[int]],
     misplaced: Mapping[str, Sequence[int]],
@@ -170,10 +180,10 @@ def _at_risk(
     ``answers`` has each node's report, ``replicas`` each group's nodes, and ``misplaced`` the groups that
     break each placement rule.
     """
-    unfit = {node for node, answer in answers.items() if is_unfit(answer)}
+    unfit_nodes = {node for node, answer in answers.items() if is_unfit(answer)}
     return [
         *misplaced.get(Rule.HOSTS, ()),
         *misplaced.get(Rule.COPIES, ()),
         *(group for answer in answers.values() for group in answer["status"].get("changing", [])),
-        *(group for group, nodes in replicas.items() if not unfit.isdisjoint(nodes)),
+        *(group for group, nodes in replicas.items() if not unfit_nodes.isdisjoint(nodes)),
     ]

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from quorate.router.wire.status import Database
-from quorate.shards.engine.health.facts import older_nodes, process_levels
-from quorate.shards.engine.health.wording import Reason, join_names, sentence
+from quorate.shards.engine.health.facts import find_older_nodes, process_levels
+from quorate.shards.engine.health.wording import Reason, format_sentence, join_names
 
 
-def about_database(database: Database) -> list[Reason]:
+def find_database_problems(database: Database) -> list[Reason]:
     findings = []
     if database["lost_writes"]:
-        findings.append(Reason("bad", "The database has lost writes.", sentence(database["lost_writes"])))
+        findings.append(
+            Reason("bad", "The database has lost writes.", format_sentence(database["lost_writes"]))
+        )
     if database["problem"]:
         findings.append(
             Reason(
                 "bad",
                 f"{database['name']} cannot use the database, so calls wait.",
-                sentence(database["problem"]),
+                format_sentence(database["problem"]),
                 delays=True,
             )
         )
@@ -35,13 +37,13 @@ def about_database(database: Database) -> list[Reason]:
     return findings
 
 
-def about_processes(database: Database) -> list[Reason]:
+def find_standby_problems(database: Database) -> list[Reason]:
     findings, processes = [], database["processes"]
     if not database["standbys"]:
-        is_coming = any(process["state"] in ("loading", "lagging") for process in processes)
+        is_standby_starting = any(process["state"] in ("loading", "lagging") for process in processes)
         until = (
             "one has caught up"
-            if is_coming
+            if is_standby_starting
             else "a process starts. Start another on this database and schema"
         )
         findings.append(
@@ -55,9 +57,9 @@ def about_processes(database: Database) -> list[Reason]:
     for process in processes:
         if process["state"] not in ("active", "silent"):
             # The active process's warnings are already reported as those of a node.
-            more = "It needs valid certificates to serve clients after a takeover."
+            advice = "It needs valid certificates to serve clients after a takeover."
             findings += [
-                Reason("warning", f"{process['name']}: {text}.", more, "nodes")
+                Reason("warning", f"{process['name']}: {text}.", advice, "nodes")
                 for text in process.get("warnings", [])
             ]
         if process["state"] == "silent":
@@ -91,12 +93,12 @@ def about_processes(database: Database) -> list[Reason]:
             )
         elif process["state"] == "loading":
             findings.append(Reason("info", f"{process['name']} is still loading its cache.", "", "nodes"))
-    older = [processes[at]["name"] for at in sorted(older_nodes(process_levels(database)))]
-    if older:
+    older_names = [processes[index]["name"] for index in sorted(find_older_nodes(process_levels(database)))]
+    if older_names:
         findings.append(
             Reason(
                 "info",
-                f"{join_names(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+                f"{join_names(older_names)} {'runs' if len(older_names) == 1 else 'run'} an older release.",
                 "Upgrade the standbys first, then the active process. Then run `quorate cluster upgrade`.",
                 "nodes",
             )

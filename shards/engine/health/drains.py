@@ -8,14 +8,14 @@ from quorate.shards.replica.system.drains import MANUAL, SLOW
 from quorate.shards.replica.system.hosts import host_of_node
 
 
-def judged_slow(cluster: Cluster | None) -> set[str]:
+def find_slow_node_names(cluster: Cluster | None) -> set[str]:
     """Returns the names of the nodes that the balancer finds slow now, or that it still keeps from leading
     because they were slow."""
     nodes = [] if cluster is None else cluster["nodes"]
     return {node["name"] for node in nodes if node.get("slow") or node.get("drained") == SLOW}
 
 
-def about_drains(cluster: Cluster) -> list[Reason]:
+def find_drain_problems(cluster: Cluster) -> list[Reason]:
     """Returns one health finding for each host that is slow, or that is drained (kept from leading
     groups)."""
     reasons: dict[str, Reason] = {}
@@ -24,12 +24,14 @@ def about_drains(cluster: Cluster) -> list[Reason]:
         undrain = f"`quorate member undrain {host}`"
         if cause := node.get("slow"):
             advice = "It is drained." if drained else f"`quorate member drain {host}` moves its leaders away."
-            more = f"{advice} `quorate check perf` measures that host."
-            reasons[host] = Reason("warning", f"{host} is slow: {cause}.", more, "nodes")
+            details = f"{advice} `quorate check perf` measures that host."
+            reasons[host] = Reason("warning", f"{host} is slow: {cause}.", details, "nodes")
         elif drained == MANUAL:
-            more = f"It leads only if no other node can, until {undrain}."
-            reasons.setdefault(host, Reason("info", f"{host} is drained.", more, "nodes"))
+            details = f"It leads only if no other node can, until {undrain}."
+            reasons.setdefault(host, Reason("info", f"{host} is drained.", details, "nodes"))
         elif drained:
-            more = f"The balancer lets it lead again later; {undrain} does so now."
-            reasons.setdefault(host, Reason("info", f"{host} is drained because it was slow.", more, "nodes"))
+            details = f"The balancer lets it lead again later; {undrain} does so now."
+            reasons.setdefault(
+                host, Reason("info", f"{host} is drained because it was slow.", details, "nodes")
+            )
     return list(reasons.values())

@@ -10,7 +10,7 @@ from quorate.router.wire.answers import ClusterMember, DiskSpace
 from quorate.router.wire.status import Alarm, Backup, Database, DifferingGroup, FailedCalls, IncomingCopy
 from quorate.shards.engine.health.rates import NodeLoad
 
-LASTING_S: Final = 10.0
+DEADLOCK_AFTER_S: Final = 10.0
 """How long sessions must wait for each other before that is reported as a possible deadlock. Brief cycles are
 normal, since many tasks share one session and each holds locks for a moment."""
 
@@ -88,13 +88,13 @@ def process_levels(database: Database) -> dict[int, int | None]:
     """Returns the highest feature level that each running process of a PostgreSQL cluster supports, keyed by
     its index in ``database["processes"]``."""
     return {
-        at: process["level"]
-        for at, process in enumerate(database["processes"])
+        index: process["level"]
+        for index, process in enumerate(database["processes"])
         if process["state"] != "silent"
     }
 
 
-def older_nodes(levels: Mapping[int, int | None]) -> set[int]:
+def find_older_nodes(levels: Mapping[int, int | None]) -> set[int]:
     """Returns the nodes whose highest supported feature level is below that of some other node."""
     newest = max((level for level in levels.values() if level is not None), default=0)
     return {node for node, level in levels.items() if level is not None and level < newest}

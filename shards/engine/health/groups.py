@@ -7,13 +7,13 @@ from typing import Final
 
 from quorate.shards.engine.health.facts import NodeRow
 from quorate.shards.engine.health.rates import GroupLoad
-from quorate.shards.engine.health.wording import Reason, name_groups
+from quorate.shards.engine.health.wording import Reason, format_groups
 
 LAG_MAX: Final = 10_000
 """How many entries a replica may lag behind before the health check warns about it."""
 
 
-def about_groups(
+def find_group_problems(
     groups: Sequence[GroupLoad], leaderless: Sequence[int], nodes: Sequence[NodeRow]
 ) -> list[Reason]:
     findings = []
@@ -22,22 +22,26 @@ def about_groups(
         findings.append(
             Reason(
                 "bad",
-                f"{name_groups(leaderless)} {'has' if is_single else 'have'} no leader.",
+                f"{format_groups(leaderless)} {'has' if is_single else 'have'} no leader.",
                 f"Calls to {'it' if is_single else 'them'} are blocked.",
                 "groups",
             )
         )
     # Skip groups with a snapshot in progress. Their replica is far behind until the whole snapshot has
     # arrived, and another finding reports that progress.
-    copied = {copy["group"] for node in nodes for copy in node["copies"] if copy["move"] is None}
+    groups_with_snapshot = {
+        copy["group"] for node in nodes for copy in node["copies"] if copy["move"] is None
+    }
     lagging = [
-        group["group"] for group in groups if group["behind"] > LAG_MAX and group["group"] not in copied
+        group["group"]
+        for group in groups
+        if group["behind"] > LAG_MAX and group["group"] not in groups_with_snapshot
     ]
     if lagging:
         findings.append(
             Reason(
                 "warning",
-                f"{name_groups(lagging)}: a replica is more than {LAG_MAX:,} entries behind.",
+                f"{format_groups(lagging)}: a replica is more than {LAG_MAX:,} entries behind.",
                 "",
                 "groups",
             )
@@ -45,14 +49,14 @@ def about_groups(
     return findings
 
 
-def about_behind(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
+def find_stuck_replicas(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
     """Returns a warning for each node whose replicas are not catching up. ``behind`` maps nodes' names to the
     affected groups. A node is skipped if the cause is already known: it reports a problem or a lack of
     room, or another node cannot reach it."""
     return [
         Reason(
             "warning",
-            f"{node['name']} is not catching up: {name_groups(behind[node['name']]).lower()}.",
+            f"{node['name']} is not catching up: {format_groups(behind[node['name']]).lower()}.",
             "Check its disk, and that its network passes large packets. Stop no other node.",
             "groups",
             delays=True,

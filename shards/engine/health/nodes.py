@@ -7,34 +7,36 @@ from typing import Final
 
 from quorate.primitives.wire.together import quote_for_shell
 from quorate.shards.engine.health.facts import NodeRow
-from quorate.shards.engine.health.reachability import about_links
-from quorate.shards.engine.health.wording import Reason, by_host, join_names
+from quorate.shards.engine.health.reachability import find_broken_links
+from quorate.shards.engine.health.wording import Reason, collapse_to_hosts, join_names
 from quorate.shards.replica.system.hosts import host_of_node
 
-DISK_FREE_MIN: Final = 0.1
-CONNECTIONS_MAX: Final = 0.9
+DISK_FREE_FRACTION_MIN: Final = 0.1
+CONNECTIONS_FRACTION_MAX: Final = 0.9
 FAILING_NAMED_MAX: Final = 10
-_FULL: Final = "The node rejects new data until space is freed; reads still work, unless users change."
-_PAUSED: Final = "The node has paused until space is freed; even reads wait for it."
-_HUNG: Final = (
+_FULL_DISK_TEXT: Final = (
+    "The node rejects new data until space is freed; reads still work, unless users change."
+)
+_PAUSED_TEXT: Final = "The node has paused until space is freed; even reads wait for it."
+_HUNG_DISK_TEXT: Final = (
     "Its writes take seconds or never end. Calls wait unless the other nodes have a majority, so stop no "
     "other node. See docs/runbook.md#quoratediskhung."
 )
 
 
-def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
+def find_node_problems(own_name: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     findings = []
-    older = by_host([node["name"] for node in nodes if node["is_older"]], nodes)
-    if older:
+    older_names = collapse_to_hosts([node["name"] for node in nodes if node["is_older"]], nodes)
+    if older_names:
         findings.append(
             Reason(
                 "info",
-                f"{join_names(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+                f"{join_names(older_names)} {'runs' if len(older_names) == 1 else 'run'} an older release.",
                 "When all nodes are upgraded, run `quorate cluster upgrade`.",
                 "nodes",
             )
         )
-    findings += about_links(own, nodes)
+    findings += find_broken_links(own_name, nodes)
     for node in nodes:
         host = host_of_node(node["name"])
         is_full = any(name == "disk" for name, _ in node["problems"])
@@ -45,7 +47,7 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                     Reason(
                         "warning",
                         f"The disk of {host} is full.",
-                        _PAUSED if is_paused else _FULL,
+                        _PAUSED_TEXT if is_paused else _FULL_DISK_TEXT,
                         "nodes",
                         delays=True,
                     )
@@ -53,25 +55,31 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
             elif name == "sync":
                 if not is_full:  # A full disk also makes syncs wait, and is reported above.
                     findings.append(
-                        Reason("warning", f"The disk of {node['name']} hangs.", _HUNG, "nodes", delays=True)
+                        Reason(
+                            "warning",
+                            f"The disk of {node['name']} hangs.",
+                            _HUNG_DISK_TEXT,
+                            "nodes",
+                            delays=True,
+                        )
                     )
             elif name != "groups":  # Problems of groups have their own findings, in groups.py.
                 findings.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
         for warning in node["warnings"]:
             findings.append(Reason("warning", f"{node['name']}: {warning}.", "", "nodes"))
         disk = node["disk"]
-        if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
-            share = 100 * disk["free_bytes"] / disk["size_bytes"]
+        if disk and not is_full and disk["free_bytes"] < DISK_FREE_FRACTION_MIN * disk["size_bytes"]:
+            free_percent = 100 * disk["free_bytes"] / disk["size_bytes"]
             findings.append(
                 Reason(
                     "warning",
-                    f"The disk of {host} has only {share:.0f} % free.",
+                    f"The disk of {host} has only {free_percent:.0f} % free.",
                     "A node whose disk is full rejects new data.",
                     "nodes",
                 )
             )
         clients, clients_max = node["connections"], node["connections_max"]
-        if clients and clients_max is not None and clients > CONNECTIONS_MAX * clients_max:
+        if clients and clients_max is not None and clients > CONNECTIONS_FRACTION_MAX * clients_max:
             findings.append(
                 Reason(
                     "warning",
@@ -100,22 +108,26 @@ def about_nodes(own: str, nodes: Sequence[NodeRow]) -> list[Reason]:
                     "groups",
                 )
             )
-    return findings + _about_failed_calls(nodes)
+    return findings + _find_failed_calls(nodes)
 
 
-def _about_failed_calls(nodes: Sequence[NodeRow]) -> list[Reason]:
+def _find_failed_calls(nodes: Sequence[NodeRow]) -> list[Reason]:
     """Returns a warning for each state machine that has failed timers or hooks. Each replica reports them, so
     duplicates are merged."""
-    machines = {one["machine"]: one for node in nodes for one in node["failed_calls"]}
+    machines = {failure["machine"]: failure for node in nodes for failure in node["failed_calls"]}
     findings = []
     for name in sorted(machines)[:FAILING_NAMED_MAX]:
         kept, lost = machines[name]["kept"], machines[name]["lost"]
         calls = "a failed timer or hook" if kept == 1 else f"{kept} failed timers or hooks"
-        more = f", and had no room for {lost} more" if lost else ""
-        text = f"The state machine {name!r} has {calls}{more}."
+        overflow = f", and had no room for {lost} more" if lost else ""
+        text = f"The state machine {name!r} has {calls}{overflow}."
         namespace = machines[name].get("namespace", "")
-        words = quote_for_shell(namespace, name.removeprefix(f"{namespace}/") if namespace else name)
-        remedy = f"See `quorate machine failed {words}`, and docs/runbook.md#quoratemachinecallsfailed."
+        shell_arguments = quote_for_shell(
+            namespace, name.removeprefix(f"{namespace}/") if namespace else name
+        )
+        remedy = (
+            f"See `quorate machine failed {shell_arguments}`, and docs/runbook.md#quoratemachinecallsfailed."
+        )
         findings.append(Reason("warning", text, remedy, "nodes", names_data=True))
     if len(machines) > FAILING_NAMED_MAX:
         text = "More state machines have failed timers or hooks."

@@ -7,46 +7,46 @@ from typing import Final
 
 from quorate.router.wire.answers import Cluster, ClusterMember
 from quorate.shards.engine.health.facts import Rule, has_lost_its_name
-from quorate.shards.engine.health.wording import Reason, by_host, join_names, name_groups
+from quorate.shards.engine.health.wording import Reason, collapse_to_hosts, format_groups, join_names
 from quorate.shards.replica.system.hosts import KUBERNETES_HOST, ZONE, host_of_node
 
-_BROKEN: Final = {
+_BROKEN_RULE_TEXTS: Final = {
     Rule.HOSTS: "two voters are on one host",
     Rule.COPIES: "there are fewer copies than there could be",
     Rule.ZONES: "the voters are in fewer zones than they could be",
 }
 
 
-def about_rules(misplaced: Mapping[str, Sequence[int]]) -> list[Reason]:
+def describe_broken_rules(misplaced: Mapping[str, Sequence[int]]) -> list[Reason]:
     return [
         Reason(
             "warning",
-            f"{name_groups(misplaced[rule])}: {text}.",
+            f"{format_groups(misplaced[rule])}: {text}.",
             "The balancer repairs this, unless it is paused or a node is down.",
             "groups",
         )
-        for rule, text in _BROKEN.items()
+        for rule, text in _BROKEN_RULE_TEXTS.items()
         if misplaced.get(rule)
     ]
 
 
-def about_zones(nodes: Sequence[ClusterMember]) -> list[Reason]:
+def find_hosts_without_zone(nodes: Sequence[ClusterMember]) -> list[Reason]:
     """Reports the hosts that have no zone label, if other hosts have one."""
     hosts = [node for node in nodes if node["state"] != "lost" and host_of_node(node["name"]) == node["name"]]
-    without = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
-    if len(without) in (0, len(hosts)):
+    without_zone = [node["name"] for node in hosts if not node["labels"].get(ZONE)]
+    if len(without_zone) in (0, len(hosts)):
         return []
     return [
         Reason(
             "info",
-            f"{join_names(without)} {'has' if len(without) == 1 else 'have'} no zone, but other nodes do.",
+            f"{join_names(without_zone)} {'has' if len(without_zone) == 1 else 'have'} no zone, but other nodes do.",
             f"Groups may not survive the loss of a zone. Restart each with `--label {ZONE}=NAME`.",
             "nodes",
         )
     ]
 
 
-def about_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
+def find_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
     """Reports pods that run on the same Kubernetes host. The finding raises no alert, because there may be no
     other host for them."""
     pods_by_host: dict[str, set[str]] = {}
@@ -66,7 +66,7 @@ def about_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
     ]
 
 
-def about_critical_zones(cluster: Cluster) -> list[Reason]:
+def describe_critical_zones(cluster: Cluster) -> list[Reason]:
     """Reports the zones whose loss some group would not survive. That may be intended, so the finding raises
     no alert."""
     zones = cluster.get("critical_zones")
@@ -83,7 +83,7 @@ def about_critical_zones(cluster: Cluster) -> list[Reason]:
     ]
 
 
-def about_absent(cluster: Cluster) -> list[Reason]:
+def describe_absent_nodes(cluster: Cluster) -> list[Reason]:
     """Reports the nodes that have been down for so long that other nodes get their replicas."""
     nodes = [node for node in cluster["nodes"] if node["state"] == "active"]
     absent = [node["name"] for node in nodes if node["name"] in cluster.get("absent", ())]
@@ -95,11 +95,11 @@ def about_absent(cluster: Cluster) -> list[Reason]:
             + (f" `quorate member remove {name}` gives it up." if host_of_node(name) == name else ""),
             "nodes",
         )
-        for name in by_host(absent, nodes)
+        for name in collapse_to_hosts(absent, nodes)
     ]
 
 
-def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
+def find_unreplaced_nodes(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     """Returns health findings about nodes that are marked as lost or are being removed, and whose replicas
     no other node can take. Also reports if groups have too few replicas as a result. ``leaderless`` lists the
     groups without a leader, which cannot replace any replica."""
@@ -118,11 +118,13 @@ def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
             for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
         ]
-    active = {host_of_node(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
-    if len(active) >= cluster["replicas"]:
+    active_hosts = {host_of_node(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
+    if len(active_hosts) >= cluster["replicas"]:
         return []
     lost = [node for node in cluster["nodes"] if node["state"] == "lost" and node["replicas"]]
-    free = dict.fromkeys(host_of_node(node["name"]) for node in lost if not has_lost_its_name(node))
+    unreplaced_hosts = dict.fromkeys(
+        host_of_node(node["name"]) for node in lost if not has_lost_its_name(node)
+    )
     findings = [
         Reason(
             "warning",
@@ -132,11 +134,11 @@ def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
             "nodes",
             delays=True,
         )
-        for name in free
+        for name in unreplaced_hosts
         if any(node["name"] == name for node in lost)
     ]
     leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
-    if leaving and not active:
+    if leaving and not active_hosts:
         findings.append(
             Reason(
                 "warning",
@@ -150,11 +152,11 @@ def about_lost(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
     # Report missing copies only if nodes have left or were lost. A cluster that was always this small is
     # assumed to be intended.
     if not findings and (lost or leaving or cluster.get("nodes_left")):
-        has = "will have" if leaving else "has"
+        verb = "will have" if leaving else "has"
         findings.append(
             Reason(
-                "warning" if lost or len(active) == 1 else "info",
-                f"Each group {has} only {len(active)} of {cluster['replicas']} copies.",
+                "warning" if lost or len(active_hosts) == 1 else "info",
+                f"Each group {verb} only {len(active_hosts)} of {cluster['replicas']} copies.",
                 "`quorate member add` prints the command that starts another node.",
                 "nodes",
             )

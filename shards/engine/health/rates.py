@@ -57,20 +57,22 @@ class Frame(TypedDict):
     cluster runs on PostgreSQL but none of its processes answers."""
 
 
-def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float) -> Frame:
+def build_frame(
+    nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float
+) -> Frame:
     """Builds one refresh of ``quorate top`` from the nodes' ``statuses``. Rates are computed against the
     statuses ``before``, which are ``elapsed_s`` older."""
     database = database_of(statuses)
-    nodes = as_processes(nodes, database)
-    groups = _groups(nodes, statuses, before, elapsed_s)
-    led: dict[str | None, list[GroupLoad]] = {}
+    nodes = apply_process_name(nodes, database)
+    groups = _build_group_rows(nodes, statuses, before, elapsed_s)
+    groups_by_leader: dict[str | None, list[GroupLoad]] = {}
     for group in groups:
-        led.setdefault(group["leader"], []).append(group)
+        groups_by_leader.setdefault(group["leader"], []).append(group)
     rows: list[NodeLoad] = []
     for node in nodes:
         status = statuses.get(node["node"])
         usage = None if status is None else status.get("usage")
-        led_groups = led.get(node["name"], [])
+        led_groups = groups_by_leader.get(node["name"], [])
         rows.append(
             {
                 "node": node["node"],
@@ -79,8 +81,10 @@ def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, el
                 "up": status is not None,
                 "groups": None if status is None else len(status["groups"]),
                 "leads": len(led_groups),
-                "entries_s": _sum(group["entries_s"] for group in led_groups),
-                "calls_s": _calls(status, None if before is None else before.get(node["node"]), elapsed_s),
+                "entries_s": _sum_known(group["entries_s"] for group in led_groups),
+                "calls_s": _compute_call_rate(
+                    status, None if before is None else before.get(node["node"]), elapsed_s
+                ),
                 "resident_bytes": usage["resident_bytes"] if usage else None,
                 "cpu_percent": usage["cpu_percent"] if usage else None,
             }
@@ -88,7 +92,7 @@ def frame(nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, el
     page: Frame = {
         "cluster": next((status["cluster"] for status in statuses.values()), None),
         "interval": round(elapsed_s, 3),
-        "entries_s": _sum(group["entries_s"] for group in groups),
+        "entries_s": _sum_known(group["entries_s"] for group in groups),
         "nodes": rows,
         "groups": groups,
     }
@@ -101,80 +105,92 @@ def database_of(statuses: Statuses) -> Database | None:
     return next((status["database"] for status in statuses.values() if "database" in status), None)
 
 
-def as_processes(nodes: Sequence[Node], database: Database | None) -> Sequence[Node]:
+def apply_process_name(nodes: Sequence[Node], database: Database | None) -> Sequence[Node]:
     """Returns ``nodes`` with the names that operators know. On PostgreSQL, the cluster's only node gets the
     name of the active process."""
     return nodes if database is None else [{**node, "name": database["name"]} for node in nodes]
 
 
-def _calls(now: NodeStatus | None, before: NodeStatus | None, elapsed_s: float) -> float | None:
+def _compute_call_rate(
+    current: NodeStatus | None, before: NodeStatus | None, elapsed_s: float
+) -> float | None:
     """Returns a node's calls per second between two statuses; None if a count is missing, or the node has
     restarted."""
-    if now is None or before is None or elapsed_s <= 0 or "counts" not in now or "counts" not in before:
+    if (
+        current is None
+        or before is None
+        or elapsed_s <= 0
+        or "counts" not in current
+        or "counts" not in before
+    ):
         return None
-    calls = now["counts"]["calls"] - before["counts"]["calls"]
+    calls = current["counts"]["calls"] - before["counts"]["calls"]
     return round(calls / elapsed_s, 1) if calls >= 0 else None
 
 
-def _groups(
+def _build_group_rows(
     nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float
 ) -> list[GroupLoad]:
     names = {node["node"]: node["name"] for node in nodes}
-    previous = {} if before is None or elapsed_s <= 0 else furthest_commits(before)
+    previous_commits = {} if before is None or elapsed_s <= 0 else find_highest_commits(before)
     replicas: dict[int, list[tuple[int, Replica]]] = {}
     for node, status in statuses.items():
         for group in status["groups"]:
             replicas.setdefault(group["group"], []).append((node, group))
-    reads = {} if before is None or elapsed_s <= 0 else _reads_since(before, statuses)
+    reads = {} if before is None or elapsed_s <= 0 else _count_reads_since(before, statuses)
     rows: list[GroupLoad] = []
-    for number, seen in sorted(replicas.items()):
+    for number, reports in sorted(replicas.items()):
         # If two replicas claim to lead, the replica with the higher term is the leader.
-        leading = max(
-            ((node, replica) for node, replica in seen if replica["role"] == "leader"),
+        leader_report = max(
+            ((node, replica) for node, replica in reports if replica["role"] == "leader"),
             key=lambda pair: pair[1]["term"],
             default=None,
         )
-        furthest = max(replica["commit"] for _, replica in seen)
-        _, shown = leading or max(seen, key=lambda pair: pair[1]["commit"])
-        since = previous.get(number)
+        highest_commit = max(replica["commit"] for _, replica in reports)
+        _, best_report = leader_report or max(reports, key=lambda pair: pair[1]["commit"])
+        previous_commit = previous_commits.get(number)
         rows.append(
             {
                 "group": number,
-                "leader": None if leading is None else names.get(leading[0], str(leading[0])),
-                "term": shown["term"],
-                "commit": furthest,
-                "entries_s": None if since is None else max(0.0, round((furthest - since) / elapsed_s, 1)),
+                "leader": None
+                if leader_report is None
+                else names.get(leader_report[0], str(leader_report[0])),
+                "term": best_report["term"],
+                "commit": highest_commit,
+                "entries_s": None
+                if previous_commit is None
+                else max(0.0, round((highest_commit - previous_commit) / elapsed_s, 1)),
                 "reads_s": round(reads[number] / elapsed_s, 1)
-                if number in reads and "reads" in shown
+                if number in reads and "reads" in best_report
                 else None,
-                "behind": max(furthest - replica["applied"] for _, replica in seen),
-                "sessions": shown["sessions"],
-                "slots": shown["slots"],
-                "replicas": len(seen),
+                "behind": max(highest_commit - replica["applied"] for _, replica in reports),
+                "sessions": best_report["sessions"],
+                "slots": best_report["slots"],
+                "replicas": len(reports),
             }
         )
     return rows
 
 
-def _reads_since(before: Statuses, now: Statuses) -> dict[int, int]:
+def _count_reads_since(before: Statuses, current: Statuses) -> dict[int, int]:
     """Returns each group's number of reads between two polls, summed over the replicas that reported a count
     in both."""
-    earlier = {
+    earlier_reads = {
         (node, replica["group"]): replica["reads"]
         for node, status in before.items()
         for replica in status["groups"]
         if "reads" in replica
     }
     reads: dict[int, int] = {}
-    for node, status in now.items():
+    for node, status in current.items():
         for replica in status["groups"]:
             group = replica["group"]
-            if "reads" in replica and (node, group) in earlier:  # A restart resets the count.
-                reads[group] = reads.get(group, 0) + max(0, replica["reads"] - earlier[node, group])
+            if "reads" in replica and (node, group) in earlier_reads:  # A restart resets the count.
+                reads[group] = reads.get(group, 0) + max(0, replica["reads"] - earlier_reads[node, group])
     return reads
 
 
-def furthest_commits(statuses: Statuses) -> dict[int, int]:
+def find_highest_commits(statuses: Statuses) -> dict[int, int]:
     """Returns the highest commit index that any replica of each group reports."""
     commits: dict[int, int] = {}
     for status in statuses.values():
@@ -183,6 +199,6 @@ def furthest_commits(statuses: Statuses) -> dict[int, int]:
     return commits
 
 
-def _sum(rates: Iterable[float | None]) -> float | None:
+def _sum_known(rates: Iterable[float | None]) -> float | None:
     known = [rate for rate in rates if rate is not None]
     return round(sum(known), 1) if known else None

@@ -38,11 +38,15 @@ def is_unfit(answer: NodeObservation) -> bool:
 
 def lacks_quorum(state: ClusterState, group: GroupId, node: NodeId, peers: Container[NodeId]) -> bool:
     """Whether ``node`` and the ``peers`` that it reaches have no majority of a group's voters."""
-    voters = [one.node for one in state.placements.get(group, ()) if one.role != ReplicaRole.LEARNER]
-    return bool(voters) and 2 * len([one for one in voters if one == node or one in peers]) <= len(voters)
+    voters = [
+        replica.node for replica in state.placements.get(group, ()) if replica.role != ReplicaRole.LEARNER
+    ]
+    return bool(voters) and 2 * len([voter for voter in voters if voter == node or voter in peers]) <= len(
+        voters
+    )
 
 
-def groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
+def find_groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
     """If the host of ``node`` replaces a lost node, returns the groups whose replica on the lost node has not
     been replaced yet. They could lose their quorum if another node stopped."""
     nodes = state.shard_map.nodes
@@ -58,14 +62,14 @@ def groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
     }
     if not replaced:
         return []
-    here = {member.node for member in members_by_host(state)[host]} - lost
+    local_nodes = {member.node for member in members_by_host(state)[host]} - lost
     groups: list[GroupId] = []
     for group, replicas in state.placements.items():
         voters = {replica.node for replica in replicas if replica.role != ReplicaRole.LEARNER}
         is_changing = any(replica.role == ReplicaRole.LEAVING for replica in replicas)
         # Waiting would never end without a majority to copy from, or for a second replica on this host.
         # The replaced host had one vote, even if its replica was just moving between two of its nodes.
-        has_majority = len(voters - lost - here) > len(voters & (lost - replaced)) + 1
-        if voters & replaced and has_majority and (is_changing or not voters & here):
+        has_majority = len(voters - lost - local_nodes) > len(voters & (lost - replaced)) + 1
+        if voters & replaced and has_majority and (is_changing or not voters & local_nodes):
             groups.append(group)
     return sorted(groups)

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.shardmap import ShardMap
-from quorate.shards.engine.health.wording import join_names, name_groups
+from quorate.shards.engine.health.wording import format_groups, join_names
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 STUCK_MS: Final = 5000
@@ -20,13 +20,13 @@ client has died."""
 WARNINGS_MAX: Final = 16
 
 
-def stuck_reservations(
+def count_stuck_reservations(
     drivers: Iterable[GroupDriver], shard_map: ShardMap | None
 ) -> dict[GroupId, dict[GroupId, int]]:
     """Counts stuck transaction reservations, by the group that decides the transaction, and then by the group
     that holds the reserved data. Only groups that this node leads are counted, since a follower may not have
     applied a reservation's end yet."""
-    found: dict[GroupId, dict[GroupId, int]] = {}
+    counts_by_decider: dict[GroupId, dict[GroupId, int]] = {}
     for driver in drivers:
         applier = driver.applying.opened
         if applier is None or shard_map is None or not driver.leads:
@@ -38,19 +38,19 @@ def stuck_reservations(
             now_ms = applier.log_time_ms + (0 if moved is None else moved.offset_ms)
             for reservation in reserved.held.values():
                 if now_ms - reservation.prepared_ms >= STUCK_MS:
-                    counts = found.setdefault(shard_map.group(reservation.decider), {})
+                    counts = counts_by_decider.setdefault(shard_map.group(reservation.decider), {})
                     counts[driver.group] = counts.get(driver.group, 0) + 1
-    return found
+    return counts_by_decider
 
 
-def reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
+def build_reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
     """Returns a warning for each group whose decision stuck transaction reservations are waiting for."""
-    stuck = stuck_reservations(drivers, shard_map)
+    stuck = count_stuck_reservations(drivers, shard_map)
     warnings = []
     for decider in sorted(stuck)[:WARNINGS_MAX]:
         nodes = sorted(shard_map.nodes[node].name for _, node in shard_map.groups[decider].replicas)
         warnings.append(
-            f"a transaction's reservation blocks data in {name_groups(sorted(stuck[decider])).lower()}, and "
+            f"a transaction's reservation blocks data in {format_groups(sorted(stuck[decider])).lower()}, and "
             f"waits for group {decider} on {join_names(nodes)}; check that those nodes are up and connected, "
             "and see docs/runbook.md#quoratereservationstuck"
         )

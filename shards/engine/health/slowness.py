@@ -16,7 +16,7 @@ calls."""
 SLOW_SECONDS_MIN: Final = 3
 """A node is reported only if it had slow calls in at least this many different seconds within ``SLOW_S``. So
 a single pause is ignored."""
-_BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
+_OVERLOADED: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
     "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that host."),
     "replication_ms": (
@@ -27,10 +27,10 @@ _SLOW_PARTS: Final = {
         "Reads on {} are waiting for other nodes",
         "Its network is slow, or `quorate busiest` shows too much load.",
     ),
-    "queue_ms": _BUSY,
+    "queue_ms": _OVERLOADED,
 }
-"""For each phase that can dominate a slow call (see :func:`longest_part`): the diagnosis, and how to find the
-cause."""
+"""For each phase that can dominate a slow call (see :func:`find_longest_phase`): the diagnosis, and how to
+find the cause."""
 _SLOW_COMMITS: Final = (
     "The commits of {} to the database are slow",
     "`quorate check perf --database URL` measures the database.",
@@ -39,43 +39,45 @@ _SLOW_PARTS_ON_DATABASE: Final = {
     **_SLOW_PARTS,
     "sync_ms": _SLOW_COMMITS,
     "replication_ms": _SLOW_COMMITS,
-    "wait_ms": _BUSY,
+    "wait_ms": _OVERLOADED,
 }
 _ROUND_TRIPS: Final = ("replication_ms", "wait_ms")
 """The phases of a call whose duration grows with the network distance between nodes."""
 
 
-def longest_part(call: Mapping[str, Any]) -> str:
+def find_longest_phase(call: Mapping[str, Any]) -> str:
     """Returns the name of a slow call's longest phase, such as ``sync_ms``."""
-    parts = [name for name in call if name.endswith("_ms") and name != "total_ms"]
-    return max(parts, key=call.__getitem__)
+    phases = [name for name in call if name.endswith("_ms") and name != "total_ms"]
+    return max(phases, key=call.__getitem__)
 
 
-def about_slow(slow: Iterable[Mapping[str, Any]], election_s: float, *, is_on_database: bool) -> list[Reason]:
-    """Returns a warning for each node that has served many of the slow calls in ``slow``.
+def find_slow_call_problems(
+    slow_calls: Iterable[Mapping[str, Any]], election_s: float, *, is_on_database: bool
+) -> list[Reason]:
+    """Returns a warning for each node that has served many of the slow calls in ``slow_calls``.
 
     It ignores calls that were slow because the operation itself is expensive. It also ignores network waits
     below half the election timeout ``election_s``, since the operator has chosen that timeout to fit the
     network's latency.
     """
-    parts = _SLOW_PARTS_ON_DATABASE if is_on_database else _SLOW_PARTS
+    causes_by_phase = _SLOW_PARTS_ON_DATABASE if is_on_database else _SLOW_PARTS
     causes_by_node: dict[str, Counter[tuple[str, str]]] = {}
-    seconds: dict[str, set[int]] = {}
-    for call in slow:
-        part = longest_part(call)
-        cause, usual_ms = parts.get(part), 500 * election_s if part in _ROUND_TRIPS else 0
+    seconds_by_node: dict[str, set[int]] = {}
+    for call in slow_calls:
+        phase = find_longest_phase(call)
+        cause, usual_ms = causes_by_phase.get(phase), 500 * election_s if phase in _ROUND_TRIPS else 0
         if cause is not None and call["total_ms"] >= max(SLOW_MS_MIN, usual_ms):
             causes_by_node.setdefault(call["node"], Counter())[cause] += call["calls"]
-            seconds.setdefault(call["node"], set()).add(int(call["at"]))
+            seconds_by_node.setdefault(call["node"], set()).add(int(call["at"]))
     reasons = []
     for node, causes in causes_by_node.items():
-        if len(seconds[node]) >= SLOW_SECONDS_MIN:
-            (text, more), _ = causes.most_common(1)[0]
+        if len(seconds_by_node[node]) >= SLOW_SECONDS_MIN:
+            (text, advice), _ = causes.most_common(1)[0]
             reasons.append(
                 Reason(
                     "warning",
                     f"{text.format(node)}: {causes.total():,} slow calls in the last minute.",
-                    more,
+                    advice,
                     "slow",
                     delays=True,
                 )

@@ -1,7 +1,7 @@
 """Explains why a command is still waiting: names the node that holds it up, and the remedy.
 
-A command that cannot finish, and ``status --replicas`` when it fails, both print :func:`awaited`. Faults come
-first, worded as in ``status``. Then come the snapshots and slot moves with their progress, and the nodes
+A command that cannot finish, and ``status --replicas`` when it fails, both print :func:`explain_wait`. Faults
+come first, worded as in ``status``. Then come the snapshots and slot moves with their progress, and the nodes
 whose replicas are still catching up.
 """
 
@@ -13,13 +13,13 @@ from typing import Final
 from quorate.router.wire.answers import Cluster
 from quorate.shards.engine.health.facts import Copies, NodeRow, has_lost_its_name
 from quorate.shards.engine.health.rates import GroupLoad
-from quorate.shards.engine.health.wording import Reason, join_names, name_groups
+from quorate.shards.engine.health.wording import Reason, format_groups, join_names
 from quorate.shards.replica.system.hosts import host_of_node
 
-_PATIENCE: Final = "Stop no node until `quorate status --replicas` succeeds."
+_WAIT_ADVICE: Final = "Stop no node until `quorate status --replicas` succeeds."
 
 
-def awaited(
+def explain_wait(
     findings: Sequence[Reason],
     nodes: Sequence[NodeRow],
     groups: Sequence[GroupLoad],
@@ -28,38 +28,45 @@ def awaited(
 ) -> list[Reason]:
     """Returns the health findings that explain why an operator's command, such as removing a node, has not
     finished: faults, lagging replicas and moving slots. The list is empty if no cause is known. ``findings``
-    has all current findings, from ``verdict.reasons``."""
+    has all current findings, from ``verdict.collect_findings``."""
     faults = [finding for finding in findings if finding.delays]
     if faults:  # The faults cover nodes that are down, but a running node may be catching up as well.
         running = {node["name"] for node in nodes if node["up"]}
         copies = Copies(
-            catching_up={name: numbers for name, numbers in copies.catching_up.items() if name in running}
+            catching_up={name: group_ids for name, group_ids in copies.catching_up.items() if name in running}
         )
     progress = [finding for finding in findings if finding.figures and not finding.delays]
-    return [*faults, *progress, *about_unfinished(nodes, groups, copies), *_about_moves(cluster, groups)]
+    return [
+        *faults,
+        *progress,
+        *describe_catching_up(nodes, groups, copies),
+        *_describe_slot_moves(cluster, groups),
+    ]
 
 
-def about_unfinished(nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies) -> list[Reason]:
+def describe_catching_up(
+    nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies
+) -> list[Reason]:
     """Returns a health finding for each node whose replicas are still catching up or moving. If no such node
     is known, one finding names the groups that might not survive the loss of a host, and their leaders."""
-    lost = {node["name"] for node in nodes if node["state"] == "lost"}
+    lost_names = {node["name"] for node in nodes if node["state"] == "lost"}
     texts = [
-        f"{name_groups(numbers)}: the replica on {name} "
-        + ("is lost, and is being replaced." if name in lost else "is catching up or moving.")
-        for name, numbers in copies.catching_up.items()
+        f"{format_groups(group_ids)}: the replica on {name} "
+        + ("is lost, and is being replaced." if name in lost_names else "is catching up or moving.")
+        for name, group_ids in copies.catching_up.items()
     ]
     if copies.incomplete and not texts:
-        led = _led_by(groups, copies.incomplete)
-        texts = [f"{name_groups(copies.incomplete)}: a replica is catching up or moving{led}."]
-    return [Reason("info", text, _PATIENCE, "groups") for text in texts]
+        leaders_text = _format_leaders(groups, copies.incomplete)
+        texts = [f"{format_groups(copies.incomplete)}: a replica is catching up or moving{leaders_text}."]
+    return [Reason("info", text, _WAIT_ADVICE, "groups") for text in texts]
 
 
-def about_lost_voters(cluster: Cluster) -> list[Reason]:
+def find_lost_voters(cluster: Cluster) -> list[Reason]:
     """Returns a warning for each lost node that still counts as a voter of group 0, although its other
     replicas have moved. No host can take over that vote, because each remaining host already has one."""
-    staying = [node for node in cluster["nodes"] if node["state"] == "active"]
-    voting = {host_of_node(node["name"]) for node in staying if node.get("votes", False)}
-    if any(host_of_node(node["name"]) not in voting for node in staying):
+    active_nodes = [node for node in cluster["nodes"] if node["state"] == "active"]
+    voting_hosts = {host_of_node(node["name"]) for node in active_nodes if node.get("votes", False)}
+    if any(host_of_node(node["name"]) not in voting_hosts for node in active_nodes):
         return []
     names = [
         host_of_node(node["name"])
@@ -79,21 +86,21 @@ def about_lost_voters(cluster: Cluster) -> list[Reason]:
             delays=True,
         )
         for name in names
-        if name not in voting
+        if name not in voting_hosts
     ]
 
 
-def _about_moves(cluster: Cluster | None, groups: Sequence[GroupLoad]) -> list[Reason]:
+def _describe_slot_moves(cluster: Cluster | None, groups: Sequence[GroupLoad]) -> list[Reason]:
     if cluster is None or not cluster["moves"]:
         return []
-    numbers = sorted({group for move in cluster["moves"] for group in (move["source"], move["target"])})
-    text = f"Slots are moving between {name_groups(numbers)}{_led_by(groups, numbers)}."
+    group_ids = sorted({group for move in cluster["moves"] for group in (move["source"], move["target"])})
+    text = f"Slots are moving between {format_groups(group_ids)}{_format_leaders(groups, group_ids)}."
     return [Reason("info", text, "That ends by itself while these groups have leaders.", "slots")]
 
 
-def _led_by(groups: Sequence[GroupLoad], numbers: Sequence[int]) -> str:
-    """Returns a text such as ", led by n1 and n2" for the groups whose ids are in ``numbers``. It is empty if
-    ``groups`` shows no leader for them."""
-    wanted = set(numbers)
-    leaders = sorted({group["leader"] or "" for group in groups if group["group"] in wanted} - {""})
+def _format_leaders(groups: Sequence[GroupLoad], group_ids: Sequence[int]) -> str:
+    """Returns a text such as ", led by n1 and n2" for the groups whose ids are in ``group_ids``. It is empty
+    if ``groups`` shows no leader for them."""
+    id_set = set(group_ids)
+    leaders = sorted({group["leader"] or "" for group in groups if group["group"] in id_set} - {""})
     return f", led by {join_names(leaders)}" if leaders else ""

@@ -49,21 +49,23 @@ def mask_numbers(text: str) -> str:
     return _NUMBER.sub("N", _GROUP_LIST.sub("", text))
 
 
-def by_host(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
+def collapse_to_hosts(names: Sequence[str], nodes: Sequence[NodeRow | ClusterMember]) -> list[str]:
     """Shortens a list of node ``names``: if the list has all nodes of a host, the host's name replaces them.
     ``nodes`` lists all nodes of the cluster."""
-    partly = {host_of_node(node["name"]) for node in nodes if node["name"] not in names}
-    return list(dict.fromkeys(name if host_of_node(name) in partly else host_of_node(name) for name in names))
+    partial_hosts = {host_of_node(node["name"]) for node in nodes if node["name"] not in names}
+    return list(
+        dict.fromkeys(name if host_of_node(name) in partial_hosts else host_of_node(name) for name in names)
+    )
 
 
-def name_groups(numbers: Sequence[int]) -> str:
-    if len(numbers) == 1:
-        return f"Group {numbers[0]}"
-    named = ", ".join(map(str, numbers[:GROUPS_NAMED_MAX]))
-    return f"{len(numbers)} groups ({named}{' …' if len(numbers) > GROUPS_NAMED_MAX else ''})"
+def format_groups(group_ids: Sequence[int]) -> str:
+    if len(group_ids) == 1:
+        return f"Group {group_ids[0]}"
+    id_list = ", ".join(map(str, group_ids[:GROUPS_NAMED_MAX]))
+    return f"{len(group_ids)} groups ({id_list}{' …' if len(group_ids) > GROUPS_NAMED_MAX else ''})"
 
 
-def sentence(text: str) -> str:
+def format_sentence(text: str) -> str:
     return f"{text[0].upper()}{text[1:].removesuffix('.')}."
 
 

@@ -28,17 +28,17 @@ class HashScheduler:
         """Queues a replica that has begun to hash its state, so that :meth:`advance` continues the work."""
         self._drivers[driver.group] = driver
 
-    def reopened(self, driver: GroupDriver) -> None:
+    def on_replica_reopened(self, driver: GroupDriver) -> None:
         """Switches to a replica's new ``driver`` after a snapshot has replaced its state. The new driver
         finishes the state hashes that the old driver had begun."""
         if driver.group in self._drivers:
             self._drivers[driver.group] = driver
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Drops the unfinished hashes of a group whose replica on this node was destroyed."""
         self._drivers.pop(group, None)
 
-    def _awaited(self) -> GroupDriver | None:
+    def _find_awaited_replica(self) -> GroupDriver | None:
         """Returns the next replica whose hash a client waits for, if any."""
         for driver in self._drivers.values():
             if driver.applying.is_hashing:
@@ -50,14 +50,14 @@ class HashScheduler:
         unfinished."""
         if not self._drivers:
             return None
-        return 0 if self._awaited() is not None else self._pace.wait_ms(now_ms)
+        return 0 if self._find_awaited_replica() is not None else self._pace.wait_ms(now_ms)
 
     def advance(self, now_ms: int) -> tuple[GroupId, StateHash] | None:
         """Hashes the next few rows of a replica's state, if the rate limit allows. Returns the group and its
         state hash if that completes the hash, and otherwise None."""
         if not self._drivers:
             return None
-        driver = self._awaited()
+        driver = self._find_awaited_replica()
         if driver is None:
             if self._pace.wait_ms(now_ms):
                 return None
@@ -67,12 +67,12 @@ class HashScheduler:
         if job is None:
             del self._drivers[driver.group]
             return None
-        done = job.advance()
+        state_hash = job.advance()
         if job.is_paced:
-            self._pace.took(now_ms, job.slice_bytes, job.slice_rows)
-        if done is None:
+            self._pace.charge(now_ms, job.slice_bytes, job.slice_rows)
+        if state_hash is None:
             return None
         applying.end_hash(job)
         if applying.next_hash() is None:
             del self._drivers[driver.group]
-        return driver.group, done
+        return driver.group, state_hash

@@ -33,11 +33,11 @@ from quorate.shards.replica.system.drains import MANUAL, SLOW, drained_nodes
 from quorate.shards.replica.system.orderings import NOPAXOS, ordering_of
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
 
-_PAUSE_MS: Final = 10_000
-_PAUSES_MAX: Final = 5
+_BACKOFF_MS: Final = 10_000
+_BACKOFF_DOUBLINGS_MAX: Final = 5
 """The backoff between a group's leadership transfers doubles with each transfer, up to this many times."""
 _UNSTABLE_MS: Final = 600_000
-_CUT_MS: Final = 15_000
+_CUT_REPORT_VALID_MS: Final = 15_000
 """How long a peer's report of a cut link stays valid. The peer repeats the report within this time, unless it
 has over a hundred peers."""
 _KEPT_INTERVALS: Final = 2
@@ -62,10 +62,10 @@ class LeaderBalancer:
         self._settings: Final = context.settings
         self._disk: Final = context.disk
         self._sequencers: Final = Sequencers(context)
-        self._leaving = False
+        self._is_stopping = False
         self._now_ms = self._next_ms = 0
-        self._pass = 0
-        self._elsewhere: dict[GroupId, tuple[int, int]] = {}
+        self._pass_number = 0
+        self._misplaced_leaderships: dict[GroupId, tuple[int, int]] = {}
         """The groups that this node leads but that probably prefer another leader. Each has its term, and the
         number of the balancing pass that first found the group in that term."""
         self._up_since: dict[NodeId, tuple[bytes, int]] = {}
@@ -73,7 +73,7 @@ class LeaderBalancer:
         self._transfers: dict[GroupId, tuple[int, int]] = {}
         """For each group: the time at which this node last handed it over, and the number of its recent
         handovers."""
-        self.heirs: frozenset[NodeId] = frozenset()
+        self.better_connected: frozenset[NodeId] = frozenset()
         """The better connected peers: each reaches every node that this node reaches, and more. If there are
         any, this node hands its leaderships to them."""
         self._cut_until_ms: Final[dict[NodeId, int]] = {}
@@ -83,22 +83,22 @@ class LeaderBalancer:
         transfers attempted in that term, and the time of the next attempt."""
 
     def note_cut(self, now_ms: int, node: NodeId) -> None:
-        """Records that the peer ``node`` cannot reach some other node. For ``_CUT_MS``, this node does not
-        return leaderships to the peer, even where it is the preferred leader."""
-        self._cut_until_ms[node] = now_ms + _CUT_MS
+        """Records that the peer ``node`` cannot reach some other node. For ``_CUT_REPORT_VALID_MS``, this
+        node does not return leaderships to the peer, even where it is the preferred leader."""
+        self._cut_until_ms[node] = now_ms + _CUT_REPORT_VALID_MS
 
-    def opened(self, driver: GroupDriver) -> None:
+    def on_replica_opened(self, driver: GroupDriver) -> None:
         """Tells a newly opened replica which members should not become its sequencer."""
-        self._sequencers.tell(driver)
+        self._sequencers.update_replica(driver)
 
-    def state_changed(self) -> None:
+    def on_state_changed(self) -> None:
         """Handles a new cluster state, which may drain or remove nodes."""
         self._drained = drained_nodes(self._cluster.state)
         self._avoid_sequencers()
 
     def leave(self) -> None:
         """Prepares to stop: from now on the node hands over all its leaderships at once."""
-        self._leaving = True
+        self._is_stopping = True
         if self._has_sequencers:
             self._avoid_sequencers()
             self._sequencers.leave()
@@ -107,41 +107,43 @@ class LeaderBalancer:
     @property
     def is_stopping(self) -> bool:
         """Whether this node is preparing to stop."""
-        return self._leaving
+        return self._is_stopping
 
     @property
     def is_leaving(self) -> bool:
         """Whether this node is preparing to stop, and still leads a group that another node could lead."""
-        return self._leaving and self.has_successors
+        return self._is_stopping and self.has_successors
 
     @property
     def has_successors(self) -> bool:
         """Whether this node leads a group that another node could lead."""
-        return any(driver.leads and self._successors(driver) for driver in self._groups.all.values())
+        return any(driver.leads and self._list_successors(driver) for driver in self._groups.all.values())
 
     def tick(self, now_ms: int) -> None:
         """Hands some leaderships to other nodes if this node should not lead, for example because it is
         stopping or its disk is full. Otherwise it periodically returns groups to their preferred leaders."""
         self._now_ms = now_ms
-        if self._leaving:
+        if self._is_stopping:
             self._transfer_all()
         elif now_ms >= self._next_ms:
             self._next_ms = now_ms + self._settings.balance_interval_ms
-            self._note_peers(now_ms)
+            self._track_peer_uptimes(now_ms)
             self._avoid_sequencers()
             if self._is_removed:
                 self._transfer_some(self._working)
             elif self._disk.shortage:
                 self._transfer_for_space(now_ms)
-            elif self.heirs:
-                self._transfer_some(self.heirs)
+            elif self.better_connected:
+                self._transfer_some(self.better_connected)
             elif self._node in self._drained:
                 if self._drained[self._node] == MANUAL or not self._is_paused:
                     self._drain(now_ms)
             elif not self._is_paused:
-                self._transfer_due(now_ms)
-            staying = [node for node, why in self._drained.items() if why == SLOW and self._is_paused]
-            self._sequencers.replace(LEAVING_TRANSFERS, staying)
+                self._transfer_to_preferred(now_ms)
+            exempt_nodes = [
+                node for node, reason in self._drained.items() if reason == SLOW and self._is_paused
+            ]
+            self._sequencers.replace(LEAVING_TRANSFERS, exempt_nodes)
 
     @property
     def _has_sequencers(self) -> bool:
@@ -153,10 +155,10 @@ class LeaderBalancer:
         from becoming sequencers."""
         cluster = self._cluster.state
         if cluster is not None and self._has_sequencers:
-            unfit = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
-            if self._leaving or self._disk.shortage or self.heirs:
-                unfit.append(self._node)
-            self._sequencers.avoid(frozenset(unfit))
+            unfit_nodes = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
+            if self._is_stopping or self._disk.shortage or self.better_connected:
+                unfit_nodes.append(self._node)
+            self._sequencers.avoid(frozenset(unfit_nodes))
 
     @property
     def _is_paused(self) -> bool:
@@ -174,119 +176,125 @@ class LeaderBalancer:
         member = None if cluster is None else cluster.members.get(node)
         return member is None or member.state not in (NodeState.LEAVING, NodeState.LOST)
 
-    def _preferred(self, group: GroupId) -> NodeId | None:
+    def _find_preferred_leader(self, group: GroupId) -> NodeId | None:
         """Returns the node that should lead the group: the first voter in its placement that is not being
         removed, lost, or drained (marked as a node that should not lead). Returns None if there is no such
         voter."""
         cluster = self._cluster.state
-        for placed in () if cluster is None else cluster.placements.get(group, ()):
+        for replica in () if cluster is None else cluster.placements.get(group, ()):
             if (
-                placed.role == ReplicaRole.VOTER
-                and self._may_lead(placed.node)
-                and placed.node not in self._drained
+                replica.role == ReplicaRole.VOTER
+                and self._may_lead(replica.node)
+                and replica.node not in self._drained
             ):
-                return placed.node
+                return replica.node
         return None
 
-    def _note_peers(self, now_ms: int) -> None:
+    def _track_peer_uptimes(self, now_ms: int) -> None:
         shard_map = self._cluster.shard_map
         up_since: dict[NodeId, tuple[bytes, int]] = {}
         for node in () if shard_map is None else shard_map.nodes:
             boot_id = self._working.get(node)
             if boot_id is not None:
-                last = self._up_since.get(node)
-                up_since[node] = last if last is not None and last[0] == boot_id else (boot_id, now_ms)
+                previous = self._up_since.get(node)
+                up_since[node] = (
+                    previous if previous is not None and previous[0] == boot_id else (boot_id, now_ms)
+                )
         self._up_since = up_since
 
-    def _find_elsewhere(self) -> None:
+    def _find_misplaced_leaderships(self) -> None:
         """Finds the groups that this node leads although their preferred leader is another node. It checks
         quiesced groups only now and then, since leaders change only in groups that are awake."""
-        groups = self._groups.awake if self._pass % _ALL_GROUPS_PASSES else self._groups.all
-        self._pass += 1
+        groups = self._groups.awake if self._pass_number % _ALL_GROUPS_PASSES else self._groups.all
+        self._pass_number += 1
         for group, driver in groups.items():
-            if driver.leads and self._preferred(group) not in (None, self._node):
-                known, term = self._elsewhere.get(group), int(driver.replica.term)
-                if known is None or known[0] != term:
-                    self._elsewhere[group] = (term, self._pass)
+            if driver.leads and self._find_preferred_leader(group) not in (None, self._node):
+                entry, term = self._misplaced_leaderships.get(group), int(driver.replica.term)
+                if entry is None or entry[0] != term:
+                    self._misplaced_leaderships[group] = (term, self._pass_number)
 
-    def _transfer_due(self, now_ms: int) -> None:
+    def _transfer_to_preferred(self, now_ms: int) -> None:
         """Hands a limited number of the groups that this node leads to their preferred leaders. The preferred
         node must have been up for a while and have disk space, and its replica must be nearly up to date."""
-        left = max(1, len(self._groups.all) // GROUPS_DIVISOR)
+        transfers_left = max(1, len(self._groups.all) // GROUPS_DIVISOR)
         settled_ms = now_ms - self._settings.balance_up_ms
-        self._find_elsewhere()
-        for group in list(self._elsewhere):
+        self._find_misplaced_leaderships()
+        for group in list(self._misplaced_leaderships):
             driver = self._groups.all.get(group)
-            preferred = None if driver is None or not driver.leads else self._preferred(group)
+            preferred = None if driver is None or not driver.leads else self._find_preferred_leader(group)
             if driver is None or preferred is None or preferred == self._node:
-                del self._elsewhere[group]
+                del self._misplaced_leaderships[group]
                 continue
-            is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
-            if is_new or now_ms < self._paused_until_ms(group) or preferred in self._disk.of_peers:
+            is_new = self._pass_number < self._misplaced_leaderships[group][1] + _KEPT_INTERVALS
+            if is_new or now_ms < self._backoff_until_ms(group) or preferred in self._disk.peer_shortages:
                 continue
-            peer = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
-            if peer is None or peer[1] > settled_ms or self._sends_snapshot_to(preferred):
+            uptime = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
+            if uptime is None or uptime[1] > settled_ms or self._sends_snapshot_to(preferred):
                 continue
             if driver.transfer(preferred):
                 self._count_transfer(now_ms, group)
                 self._groups.touch(driver)
-                left -= 1
-                if not left:
+                transfers_left -= 1
+                if not transfers_left:
                     return
 
-    def _paused_until_ms(self, group: GroupId) -> int:
+    def _backoff_until_ms(self, group: GroupId) -> int:
         transfer = self._transfers.get(group)
-        return 0 if transfer is None else transfer[0] + (_PAUSE_MS << min(transfer[1], _PAUSES_MAX))
+        return (
+            0 if transfer is None else transfer[0] + (_BACKOFF_MS << min(transfer[1], _BACKOFF_DOUBLINGS_MAX))
+        )
 
     def _transfer_all(self) -> None:
         for driver in self._groups.all.values():
             if driver.leads and not driver.replica.is_handing_over:
-                self._transfer(driver, self._successors(driver))
+                self._transfer(driver, self._list_successors(driver))
 
-    def _transfer_some(self, to: Container[NodeId]) -> None:
-        left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
+    def _transfer_some(self, targets: Container[NodeId]) -> None:
+        transfers_left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
         for driver in self._groups.all.values():
-            if left and driver.leads and not driver.replica.is_handing_over:
-                staying = [node for node in self._successors(driver) if node in to and self._may_lead(node)]
-                left -= self._transfer(driver, staying)
+            if transfers_left and driver.leads and not driver.replica.is_handing_over:
+                candidates = [
+                    node for node in self._list_successors(driver) if node in targets and self._may_lead(node)
+                ]
+                transfers_left -= self._transfer(driver, candidates)
 
     def _drain(self, now_ms: int) -> None:
         """Transfers leaderships away because this node is drained, that is, marked as a node that should not
         lead. A group's writes wait during a transfer, so a failed transfer is retried only after a growing
         pause, and with another target node."""
-        left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
+        transfers_left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
         for group, driver in self._groups.all.items():
-            if not left or not driver.leads or driver.replica.is_handing_over:
+            if not transfers_left or not driver.leads or driver.replica.is_handing_over:
                 continue
             term, attempts, due_ms = self._drain_attempts.get(group, (0, 0, 0))
             if term != driver.replica.term:
                 term, attempts, due_ms = int(driver.replica.term), 0, 0
-            nodes = [node for node in self._successors(driver) if self._would_keep(now_ms, node)]
-            first = attempts % max(1, len(nodes))
-            if now_ms >= due_ms and self._transfer(driver, nodes[first:] + nodes[:first]):
-                pause_ms = self._settings.balance_interval_ms << min(attempts, _PAUSES_MAX)
+            nodes = [node for node in self._list_successors(driver) if self._would_keep(now_ms, node)]
+            first_index = attempts % max(1, len(nodes))
+            if now_ms >= due_ms and self._transfer(driver, nodes[first_index:] + nodes[:first_index]):
+                pause_ms = self._settings.balance_interval_ms << min(attempts, _BACKOFF_DOUBLINGS_MAX)
                 self._drain_attempts[group] = (term, attempts + 1, now_ms + pause_ms)
-                left -= 1
+                transfers_left -= 1
 
     def _would_keep(self, now_ms: int, node: NodeId) -> bool:
         """Whether the peer ``node`` would keep a leadership that it is given, rather than pass it on. It
         would not if it lacks disk space, has a broken network link, is leaving the cluster, or is drained
         (marked not to lead)."""
-        is_unfit = node in self._disk.of_peers or now_ms < self._cut_until_ms.get(node, 0)
-        return not is_unfit and not self._reluctance(node)
+        is_unfit = node in self._disk.peer_shortages or now_ms < self._cut_until_ms.get(node, 0)
+        return not is_unfit and not self._rank_as_target(node)
 
     def _transfer_for_space(self, now_ms: int) -> None:
         """Hands over this node's leaderships because its disk is full. A peer whose disk is also full does
         not take over. A group that no peer takes stays here, and is offered again after a backoff."""
-        left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
+        transfers_left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
         for group, driver in self._groups.all.items():
-            if left and driver.leads and now_ms >= self._paused_until_ms(group):
+            if transfers_left and driver.leads and now_ms >= self._backoff_until_ms(group):
                 self._count_transfer(now_ms, group)
-                left -= self._transfer(driver, self._successors(driver))
+                transfers_left -= self._transfer(driver, self._list_successors(driver))
 
     def _count_transfer(self, now_ms: int, group: GroupId) -> None:
-        at_ms, times = self._transfers.get(group, (now_ms, 0))
-        self._transfers[group] = (now_ms, times + 1 if now_ms - at_ms < _UNSTABLE_MS else 1)
+        last_ms, count = self._transfers.get(group, (now_ms, 0))
+        self._transfers[group] = (now_ms, count + 1 if now_ms - last_ms < _UNSTABLE_MS else 1)
 
     def _transfer(self, driver: GroupDriver, nodes: list[NodeId]) -> bool:
         """Starts transferring the group's leadership to the first of ``nodes`` whose replica is nearly up to
@@ -297,16 +305,18 @@ class LeaderBalancer:
                 return True
         return False
 
-    def _successors(self, driver: GroupDriver) -> list[NodeId]:
+    def _list_successors(self, driver: GroupDriver) -> list[NodeId]:
         """Returns the connected nodes that have another voter of the group, in placement order. Nodes that
         are drained or leaving the cluster come last. Nodes with full disks are left out: they would ignore
         the transfer, and the group's writes would wait until it times out."""
         voters = driver.replica.membership.incoming
         nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
         peers = [node for node in nodes if node != self._node and node in self._working]
-        return sorted([node for node in peers if node not in self._disk.of_peers], key=self._reluctance)
+        return sorted(
+            [node for node in peers if node not in self._disk.peer_shortages], key=self._rank_as_target
+        )
 
-    def _reluctance(self, node: NodeId) -> int:
+    def _rank_as_target(self, node: NodeId) -> int:
         """Ranks a node as the target of a leadership transfer; lower is better. Returns 2 if it is leaving
         the cluster, 1 if it is drained, and otherwise 0."""
         return int(node in self._drained) if self._may_lead(node) else 2

@@ -30,11 +30,11 @@ class LevelChecks:
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._groups: Final = context.groups
         self._send_request: Final = send_request
-        self._next = 0
+        self._last_number = 0
         self._sent: dict[int, tuple[GroupId, Index]] = {}
         """The unanswered queries, by request number: the waiting group, and the index of its last entry that
         was committed before the query."""
-        self._answered: list[tuple[GroupId, Index, int]] = []
+        self._awaiting_revision: list[tuple[GroupId, Index, int]] = []
         """The answered queries: the group and index as in ``_sent``, and the revision that this node's
         replica of group 0 must reach before the group continues."""
         self._unsent: list[GroupId] = []
@@ -43,12 +43,12 @@ class LevelChecks:
         """Starts confirming the cluster's feature level, for a replica whose next log entry needs a higher
         level than this node knows of. It asks the leader of group 0 for its revision. Once the local replica
         of group 0 has reached that revision, this node's knowledge of the level is current."""
-        driver.applying.asks_level = False
-        self._next += 1
-        self._sent[self._next] = driver.group, driver.applying.last_taken
-        self._send_request(NodePart.LEVELS, self._next, SYSTEM_GROUP, _QUERY)
+        driver.applying.needs_level_check = False
+        self._last_number += 1
+        self._sent[self._last_number] = driver.group, driver.applying.last_queued_index
+        self._send_request(NodePart.LEVELS, self._last_number, SYSTEM_GROUP, _QUERY)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Records the current revision of group 0, from its leader's answer. This node's replica of group 0
         must reach that revision before the feature level counts as confirmed. A failed query is retried at
         the next tick."""
@@ -57,7 +57,7 @@ class LevelChecks:
             return
         code, revision, _ = decode_answer(answer)
         if code in (Code.OK, Code.CONDITION):
-            self._answered.append((*query, revision))
+            self._awaiting_revision.append((*query, revision))
         else:
             self._unsent.append(query[0])
 
@@ -66,13 +66,13 @@ class LevelChecks:
         unsent, self._unsent = self._unsent, []
         for group in unsent:
             driver = self._groups.all.get(group)
-            if driver is not None and driver.applying.is_unsure:
+            if driver is not None and driver.applying.is_level_unconfirmed:
                 self.take(driver)
-        answered, self._answered = self._answered, []
-        for group, last, revision in answered:
+        checks, self._awaiting_revision = self._awaiting_revision, []
+        for group, last_index, revision in checks:
             driver = self._groups.all.get(group)
             if revision > self._groups.all[SYSTEM_GROUP].applying.revision:
-                self._answered.append((group, last, revision))
+                self._awaiting_revision.append((group, last_index, revision))
             elif driver is not None:
-                driver.applying.level_is_sure(last)
+                driver.applying.confirm_level(last_index)
                 self._groups.touch(driver)

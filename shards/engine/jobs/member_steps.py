@@ -13,26 +13,29 @@ from quorate.raftgroup.types import Membership, ReplicaId
 from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 
-def with_role(placed: Iterable[PlacedReplica], role: int) -> tuple[ReplicaId, ...]:
+def list_ids_with_role(placement: Iterable[PlacedReplica], role: int) -> tuple[ReplicaId, ...]:
     """Returns the ids of the replicas that have ``role`` (voter, learner or leaving) in the placement
-    ``placed``, in the placement's order."""
-    return tuple(replica.replica for replica in placed if replica.role == role)
+    ``placement``, in the placement's order."""
+    return tuple(replica.replica for replica in placement if replica.role == role)
 
 
-def is_as_placed(membership: Membership, placed: Sequence[PlacedReplica]) -> bool:
+def matches_placement(membership: Membership, placement: Sequence[PlacedReplica]) -> bool:
     """Whether a group's actual ``membership`` has exactly the voters and learners that its placement
-    ``placed`` asks for. Replicas that the placement marks for removal must no longer be members."""
+    ``placement`` asks for. Replicas that the placement marks for removal must no longer be members."""
     if membership.outgoing:
         return False
-    voters, learners = with_role(placed, ReplicaRole.VOTER), with_role(placed, ReplicaRole.LEARNER)
+    voters, learners = (
+        list_ids_with_role(placement, ReplicaRole.VOTER),
+        list_ids_with_role(placement, ReplicaRole.LEARNER),
+    )
     return set(membership.incoming) == set(voters) and set(membership.learners) == set(learners)
 
 
 def next_membership(
-    membership: Membership, placed: Sequence[PlacedReplica], caught_up: Container[ReplicaId]
+    membership: Membership, placement: Sequence[PlacedReplica], caught_up: Container[ReplicaId]
 ) -> Membership | None:
     """Returns the next membership that a group's leader should propose in order to reach the placement
-    ``placed``, or None if there is nothing to do for now.
+    ``placement``, or None if there is nothing to do for now.
 
     ``caught_up`` has the replicas that are connected and lack few entries, the leader included. The voters
     change only once it includes every added voter, and a majority of the future voters. Otherwise the group
@@ -40,17 +43,24 @@ def next_membership(
     """
     if membership.outgoing:
         return None  # The leader leaves a joint membership by itself.
-    voters, learners = with_role(placed, ReplicaRole.VOTER), with_role(placed, ReplicaRole.LEARNER)
+    voters, learners = (
+        list_ids_with_role(placement, ReplicaRole.VOTER),
+        list_ids_with_role(placement, ReplicaRole.LEARNER),
+    )
     members = members_of(membership)
     missing = {replica for replica in voters + learners if replica not in members}
     if missing:
         return Membership(membership.incoming, learners=tuple(sorted(missing.union(membership.learners))))
-    remaining = tuple(sorted(set(membership.learners).intersection(learners)))
+    kept_learners = tuple(sorted(set(membership.learners).intersection(learners)))
     if set(membership.incoming) == set(voters):
-        return None if len(remaining) == len(membership.learners) else Membership(voters, learners=remaining)
+        return (
+            None
+            if len(kept_learners) == len(membership.learners)
+            else Membership(voters, learners=kept_learners)
+        )
     if any(voter not in membership.incoming and voter not in caught_up for voter in voters):
         return None
     if 2 * sum(voter in caught_up for voter in voters) <= len(voters):
         return None
     demoted = tuple(sorted(set(membership.incoming).intersection(learners)))
-    return Membership(voters, membership.incoming, remaining, demoted)
+    return Membership(voters, membership.incoming, kept_learners, demoted)

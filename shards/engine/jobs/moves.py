@@ -41,7 +41,7 @@ class Moves:
         self._must_reconcile = False
         """Whether the next round must compare the running moves with group 0's state and the frozen slots."""
         self._now_ms = 0
-        self.ended = 0
+        self.ended_count = 0
         """The number of slot moves that this node has driven and has since finished or given up."""
 
     @property
@@ -59,11 +59,11 @@ class Moves:
         rows left to copy."""
         return [move.describe() for move in self._running.values()]
 
-    def changed(self, driver: GroupDriver) -> None:
+    def on_group_changed(self, driver: GroupDriver) -> None:
         """Schedules a check for slot moves to start or resume, and releases requests that waited for a
         finished move. Call it when a replica was opened, has applied a step of a move, or leads a group with
         slots that are frozen (paused for a move)."""
-        driver.applying.has_moved = False
+        driver.applying.has_applied_move = False
         if driver.applying.opened is not None and driver.applier.slots.frozen:
             self._frozen[driver.group] = None
         else:
@@ -75,7 +75,7 @@ class Moves:
                 driver.intake.resume(move, self._outbox)  # A previous leader had logged the end of the move.
         self._must_reconcile = True
 
-    def state_changed(self) -> None:
+    def on_state_changed(self) -> None:
         """Makes the next round check which slot moves to start or end, because group 0's state has
         changed."""
         self._must_reconcile = True
@@ -94,28 +94,28 @@ class Moves:
             self._must_reconcile = False
             self._reconcile(now_ms)
         for move in list(self._running.values()):
-            if move.is_led:
+            if move.leads_source:
                 move.advance(now_ms)
-            if move.phase == Phase.DONE or not move.is_led:
+            if move.phase == Phase.DONE or not move.leads_source:
                 self._end(move)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Passes an answer to the slot move that sent the request."""
-        request = self._sender.answered(origin.request)
+        request = self._sender.pop_request(origin.request)
         move = None if request is None else self._running.get(request[0])
         if request is not None and move is not None:
-            move.answered(self._now_ms, request[1], answer)
+            move.on_answer(self._now_ms, request[1], answer)
 
     def _end(self, move: OutgoingMove) -> None:
         move.end()
-        self.ended += 1
+        self.ended_count += 1
         del self._running[move.id]
 
     def _reconcile(self, now_ms: int) -> None:
         """Starts, resumes and ends slot moves so that they match group 0's state and the frozen slots of the
         groups that this node leads."""
         for move in list(self._running.values()):
-            if not move.is_led:
+            if not move.leads_source:
                 self._end(move)
         state = self._cluster.state
         if state is None:
@@ -125,20 +125,20 @@ class Moves:
             driver = self._groups.all.get(group)
             if driver is None:
                 del self._frozen[group]
-            elif driver.leads and driver.applied_inherited:
+            elif driver.leads and driver.has_applied_inherited:
                 self._resume_frozen(state, driver)
-        copies = sum(move.phase == Phase.COPY for move in self._running.values())
-        for listed in state.moves.values():
-            if copies >= COPIES_MAX:
+        copying_count = sum(move.phase == Phase.COPY for move in self._running.values())
+        for slot_move in state.moves.values():
+            if copying_count >= COPIES_MAX:
                 break
-            source = self._groups.all.get(listed.source)
-            if source is None or not source.leads or not source.applied_inherited:
+            source = self._groups.all.get(slot_move.source)
+            if source is None or not source.leads or not source.has_applied_inherited:
                 continue
-            if listed.id not in self._running:
-                self._start(state, source, listed)
-                copies += 1
+            if slot_move.id not in self._running:
+                self._start(state, source, slot_move)
+                copying_count += 1
         for move in list(self._running.values()):
-            move.state_changed(now_ms, state)
+            move.on_state_changed(now_ms, state)
 
     def _resume_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
         """Resumes the slot moves for which an earlier leader of the group has frozen (paused) slots. That
@@ -146,8 +146,8 @@ class Moves:
         for number, frozen in driver.applier.slots.frozen.items():
             if number in self._running or state.next_move <= number:
                 continue  # This node's replica of group 0 may not know the move yet.
-            ended = SlotMove(number, driver.group, NO_GROUP, tuple(frozen.slots))
-            self._start(state, driver, state.moves.get(number, ended))
+            ended_move = SlotMove(number, driver.group, NO_GROUP, tuple(frozen.slots))
+            self._start(state, driver, state.moves.get(number, ended_move))
 
     def _start(self, state: ClusterState, driver: GroupDriver, move: SlotMove) -> None:
         epochs = {slot: state.shard_map.epoch(slot) for slot in move.slots}

@@ -72,7 +72,7 @@ FREEZE_ROWS: Final = 256
 """The slots are frozen once about this many rows are left to copy. The threshold doubles after each check
 that fails."""
 RETRY_MS: Final = 50
-RETRIES_MAX: Final = 20
+RETRY_BACKOFF_MAX: Final = 20
 """While rows are being copied, the retry interval grows up to this multiple of ``RETRY_MS``. Once the slots
 are frozen and clients wait, the interval stays short."""
 FREEZE_GAP_MS: Final = 200
@@ -81,7 +81,7 @@ to renew their leases: they ignore confirmations while they have something in a 
 CONFIRM_GAP_MS_MAX: Final = 3000
 """The gap between two freezes is extended until each client that sent a keepalive meanwhile has its lease
 confirmed. This is the longest extension, in case a client has vanished."""
-PUBLISHED_MS: Final = 1000
+PUBLISH_RETRY_MS: Final = 1000
 """The request to publish a move is repeated if group 0's state does not show the result after this time."""
 _TERM_SHIFT: Final = 24
 """An attempt's number is ``term << _TERM_SHIFT | count``, where ``count`` numbers the attempts of one
@@ -111,7 +111,7 @@ class Phase:
     DONE: Final = 7
 
 
-PHASES: Final = (
+PHASE_NAMES: Final = (
     "copying",
     "freezing",
     "activating",
@@ -130,13 +130,13 @@ class MoveSender:
     def __init__(self, settings: EngineSettings, send_request: SendRequest) -> None:
         self._settings: Final = settings
         self._send_request: Final = send_request
-        self._next = 0
-        self._under_way: dict[int, tuple[int, int]] = {}
+        self._last_number = 0
+        self._in_flight: dict[int, tuple[int, int]] = {}
         """For each unanswered request, by its number: the id of the slot move, and the serial number of the
         chunk of rows."""
-        self.free_ms = 0
+        self.next_chunk_ms = 0
         """The earliest time at which the rate limit allows the next chunk."""
-        self.freeze_ms: Final[dict[GroupId, int]] = {}
+        self.next_freeze_ms: Final[dict[GroupId, int]] = {}
         """For each group that has given slots away: the earliest time at which it may freeze further
         slots."""
 
@@ -144,26 +144,28 @@ class MoveSender:
         """Sends a record of the slot move with the id ``move`` to a group's leader. ``chunk`` is the serial
         number of the batch of rows that the record carries, or a placeholder if it has none. :meth:`answered`
         returns both numbers when the answer arrives."""
-        self._next += 1
-        self._under_way[self._next] = move, chunk
-        self._send_request(NodePart.MOVES, self._next, group, record)
+        self._last_number += 1
+        self._in_flight[self._last_number] = move, chunk
+        self._send_request(NodePart.MOVES, self._last_number, group, record)
 
-    def answered(self, request: int) -> tuple[int, int] | None:
+    def pop_request(self, request: int) -> tuple[int, int] | None:
         """Stops tracking the answered request with the number ``request``. Returns the id of its slot move
         and the serial number of its chunk of rows, as given to :meth:`send`. Returns None if the move no
         longer waits for this answer."""
-        return self._under_way.pop(request, None)
+        return self._in_flight.pop(request, None)
 
     def forget(self, move: int) -> None:
         """Forgets the unanswered requests of the slot move with the id ``move``, so that their answers are
         ignored."""
-        self._under_way = {number: sent for number, sent in self._under_way.items() if sent[0] != move}
+        self._in_flight = {
+            number: request for number, request in self._in_flight.items() if request[0] != move
+        }
 
     def spend(self, now_ms: int, size: int) -> None:
         """Counts ``size`` bytes of copied rows toward the rate limit for slot moves, which delays the next
         chunk of rows."""
         rate = self._settings.move_bytes_a_second
-        self.free_ms = max(now_ms, self.free_ms) + size * 1000 // rate
+        self.next_chunk_ms = max(now_ms, self.next_chunk_ms) + size * 1000 // rate
 
 
 class OutgoingMove:
@@ -194,16 +196,16 @@ class OutgoingMove:
         self._driver: Final = driver
         self._epochs: Final = epochs
         self._sender: Final = sender
-        self._listed: Final = move
+        self._slot_move: Final = move
         self._outgoing_copies: Final = outgoing_copies
-        self._outgoing: OutgoingCopy | None = None
+        self._space_reservation: OutgoingCopy | None = None
         self._export: SlotExport | None = None
         self._attempts = 0
-        self._in_flight = 0
+        self._unanswered = 0
         """The number of unanswered requests."""
         self._retry_at_ms = 0
         """The move takes no step before this time, for example to back off after a failed request."""
-        self._tries = 0
+        self._failures = 0
         """How many requests have failed in a row."""
         self._unacknowledged: dict[int, bytes] = {}
         """The chunks that the target has not acknowledged, by number."""
@@ -219,9 +221,9 @@ class OutgoingMove:
         self._lap_end = 0
         """The current lap ends when ``export.sent >= _lap_end``."""
         self._freeze_rows = FREEZE_ROWS
-        self._flush: Index | None = None
+        self._flush_index: Index | None = None
         """The index of the log entry up to which the state must be flushed before the slots freeze."""
-        self._times: Final = [0, 0, 0, 0]
+        self._timestamps_ms: Final = [0, 0, 0, 0]
         """Four timestamps for the log message: requests began to wait, the slots were frozen, the last rows
         were sent, and the target activated the slots."""
         frozen = driver.applier.slots.frozen.get(self.id)
@@ -233,7 +235,7 @@ class OutgoingMove:
             driver.intake.hold(self.id, self.slots, self._outbox)
 
     @property
-    def is_led(self) -> bool:
+    def leads_source(self) -> bool:
         """Whether this node still leads the source group, in the same term."""
         driver = self._driver
         if self._groups.all.get(self.source) is not driver:
@@ -244,9 +246,9 @@ class OutgoingMove:
     def due_ms(self) -> int:
         """The time at which :meth:`advance` should next continue this slot move. It is ``NEVER_MS`` while the
         move waits for an answer."""
-        if self._in_flight:
+        if self._unanswered:
             return NEVER_MS
-        return self._retry_at_ms or self._sender.free_ms
+        return self._retry_at_ms or self._sender.next_chunk_ms
 
     def describe(self) -> dict[str, Any]:
         """Returns this slot move's ``id``, its ``source`` and ``target`` groups, the number of its ``slots``,
@@ -256,8 +258,8 @@ class OutgoingMove:
             "source": self.source,
             "target": self.target,
             "slots": len(self.slots),
-            "step": PHASES[self.phase],
-            "rows_left": 0 if self._export is None else self._export.left,
+            "step": PHASE_NAMES[self.phase],
+            "rows_left": 0 if self._export is None else self._export.rows_left,
         }
 
     def end(self) -> None:
@@ -265,20 +267,20 @@ class OutgoingMove:
         when the move is done, or this node no longer leads the source group."""
         self._sender.forget(self.id)
         self._end_export()
-        if self._outgoing is not None:
-            self._outgoing_copies.end(self._outgoing)
+        if self._space_reservation is not None:
+            self._outgoing_copies.end(self._space_reservation)
 
     def _end_export(self) -> None:
         if self._export is not None:
             self._driver.applier.moves.end_export(self._export)
             self._export = None
 
-    def _enter(self, phase: int) -> None:
+    def _enter_phase(self, phase: int) -> None:
         self._sender.forget(self.id)
         self.phase = phase
-        self._in_flight = self._retry_at_ms = self._tries = 0
+        self._unanswered = self._retry_at_ms = self._failures = 0
 
-    def state_changed(self, now_ms: int, state: ClusterState) -> None:
+    def on_state_changed(self, now_ms: int, state: ClusterState) -> None:
         """Starts the cleanup if group 0's new ``state`` shows that this slot move has ended. If the slots
         have a new owner, the source group redirects waiting clients and drops the slots. If the move was
         abandoned, the source group serves them again."""
@@ -289,25 +291,25 @@ class OutgoingMove:
         if state.shard_map.group(self.slots[0]) != self.source:
             if self.phase != Phase.RELEASE:
                 # Waiting clients are redirected only now, when this node's map names the new owner.
-                self._driver.intake.left(self.id, self.slots, self._outbox)
-                self._report(now_ms)
-                self._enter(Phase.RELEASE)
+                self._driver.intake.on_slots_moved_away(self.id, self.slots, self._outbox)
+                self._log_pause(now_ms)
+                self._enter_phase(Phase.RELEASE)
         elif self.id in self._driver.applier.slots.frozen:
             # The move was abandoned, which a leader does only after the target has refused it.
-            self._enter(Phase.THAW)
+            self._enter_phase(Phase.THAW)
         else:
             self._driver.intake.resume(self.id, self._outbox)
-            self._enter(Phase.DONE)
+            self._enter_phase(Phase.DONE)
 
-    def _report(self, now_ms: int) -> None:
+    def _log_pause(self, now_ms: int) -> None:
         """Logs how long the slots were paused for clients, and how long each phase took."""
-        if self.phase == Phase.PUBLISH and self._times[-1]:
-            times = [*self._times, now_ms]
-            freeze, rest, activate, publish = (after - before for before, after in pairwise(times))
+        if self.phase == Phase.PUBLISH and self._timestamps_ms[-1]:
+            times = [*self._timestamps_ms, now_ms]
+            freeze, last_rows, activate, publish = (after - before for before, after in pairwise(times))
             self._outbox.log_info(
                 f"group {self.source} gave {len(self.slots)} slots to group {self.target}; they paused for "
                 f"{now_ms - times[0]} ms: "
-                f"freeze {freeze}, copy {rest}, activate {activate}, publish {publish}"
+                f"freeze {freeze}, copy {last_rows}, activate {activate}, publish {publish}"
             )
 
     # --- Steps --------------------------------------------------------------------------------------
@@ -321,10 +323,10 @@ class OutgoingMove:
             self._copy(now_ms)
         elif self.phase == Phase.FINISH:
             self._finish(now_ms)
-        elif not self._in_flight:
-            self._ask()
+        elif not self._unanswered:
+            self._send_phase_request()
 
-    def _ask(self) -> None:
+    def _send_phase_request(self) -> None:
         """Sends the request of the slot move's current phase, for the phases that have only one: PUBLISH
         (group 0 records the new owner), RELEASE (the source drops the slots), REFUSE (the target gives the
         attempt up) and THAW (the source serves the slots again)."""
@@ -332,31 +334,31 @@ class OutgoingMove:
             self._send(0, SYSTEM_GROUP, end_move_record(self.id, done=True))
         elif self.phase == Phase.RELEASE:
             shard_map = self._cluster.shard_map
-            self._log(MoveStep.RELEASE, self.source, 0 if shard_map is None else shard_map.version)
+            self._propose_step(MoveStep.RELEASE, self.source, 0 if shard_map is None else shard_map.version)
         elif self.phase == Phase.REFUSE:
-            self._log(MoveStep.REFUSE, self.target)
+            self._propose_step(MoveStep.REFUSE, self.target)
         elif self.phase == Phase.THAW:
-            self._log(MoveStep.THAW, self.source)
+            self._propose_step(MoveStep.THAW, self.source)
 
-    def _log(self, step: int, group: GroupId, number: int = 0, body: bytes = b"") -> None:
+    def _propose_step(self, step: int, group: GroupId, number: int = 0, body: bytes = b"") -> None:
         self._send(0, group, encode_move(Move(step, self.id, self.attempt, number, body)))
 
     def _send(self, chunk: int, group: GroupId, record: bytes) -> None:
-        self._in_flight += 1
+        self._unanswered += 1
         self._sender.send(self.id, chunk, group, record)
 
-    def _continue(self) -> None:
+    def _schedule_round(self) -> None:
         """Schedules another round of the engine, in which the move continues."""
         self._groups.touch(self._driver)
 
-    def _begin(self) -> SlotExport:
+    def _begin_attempt(self) -> SlotExport:
         """Starts a new attempt to copy the slots to the target group, and returns the reader of their rows.
         The attempt's number is higher than any that an earlier leader has used."""
         self._attempts += 1
         self.attempt = self.term << _TERM_SHIFT | self._attempts
         self._unacknowledged.clear()
         self._must_resend = self._is_activating = self._is_copied_once = False
-        self._freeze_rows, self._flush = FREEZE_ROWS, None
+        self._freeze_rows, self._flush_index = FREEZE_ROWS, None
         self._lap_rows = self._lap_end = 0
         self._export = self._driver.applier.moves.export(self.id, self.attempt, self._epochs)
         return self._export
@@ -366,56 +368,58 @@ class OutgoingMove:
         left, it freezes the slots, so that requests for them wait."""
         if not self._has_room(now_ms):
             return
-        export = self._export or self._begin()
+        export = self._export or self._begin_attempt()
         applying = self._driver.applying
         # The export learns of changes only from flushes, so `export.left` is accurate only right after a
         # flush.
-        if self._flush is not None and applying.flushed_index >= self._flush:
-            self._flush = None
-            if export.left <= self._freeze_rows and self._may_freeze(now_ms):
+        if self._flush_index is not None and applying.flushed_index >= self._flush_index:
+            self._flush_index = None
+            if export.rows_left <= self._freeze_rows and self._may_freeze(now_ms):
                 self._freeze(now_ms)
                 return
             self._freeze_rows *= 2  # Otherwise steady writes could put off the freeze for ever.
         if self._is_lap_sent(export) and not self._unacknowledged:
             # If a lap at full speed shrinks the backlog by less than a quarter, freeze anyway: only that
             # stops the writers.
-            is_last = export.left <= FREEZE_ROWS or export.left * 4 > self._lap_rows * 3
+            is_last = export.rows_left <= FREEZE_ROWS or export.rows_left * 4 > self._lap_rows * 3
             if is_last and self._may_freeze(now_ms):
                 self._freeze(now_ms)
                 return
             self._begin_lap(export)
-        self._stage(now_ms, export)
+        self._send_chunks(now_ms, export)
         if export.is_scanned and not self._lap_rows:
             self._begin_lap(export)
-        self._is_copied_once = self._is_copied_once or not export.left
+        self._is_copied_once = self._is_copied_once or not export.rows_left
         if self._is_copied_once and not self._unacknowledged and not self._may_freeze(now_ms):
-            self._flush, self._freeze_rows = None, FREEZE_ROWS
+            self._flush_index, self._freeze_rows = None, FREEZE_ROWS
             self._retry_at_ms = now_ms + RETRY_MS
         elif self._is_copied_once and not self._unacknowledged:
-            if self._flush is None:
-                self._flush = applying.applied
+            if self._flush_index is None:
+                self._flush_index = applying.applied
                 applying.flush_soon()
-            self._continue()
+            self._schedule_round()
 
     def _has_room(self, now_ms: int) -> bool:
         """Returns whether the target's nodes have disk space for the rows. If a node runs out of space during
         the copy, this abandons the attempt."""
-        if self._outgoing is None:
-            self._outgoing = self._outgoing_copies.for_move(now_ms, self._driver, self._listed)
-        copy = self._outgoing
+        if self._space_reservation is None:
+            self._space_reservation = self._outgoing_copies.reserve_for_move(
+                now_ms, self._driver, self._slot_move
+            )
+        copy = self._space_reservation
         if self._export is None:
             copy.copied = 0
         elif copy.is_refused:
             self._end_export()
-            self._enter(Phase.REFUSE)
-            self._continue()
+            self._enter_phase(Phase.REFUSE)
+            self._schedule_round()
             return False
         if not copy.is_granted:
-            self._retry_at_ms = now_ms + RETRY_MS * (RETRIES_MAX if copy.is_refused else 1)
+            self._retry_at_ms = now_ms + RETRY_MS * (RETRY_BACKOFF_MAX if copy.is_refused else 1)
         return copy.is_granted
 
     def _begin_lap(self, export: SlotExport) -> None:
-        self._lap_rows = max(export.left, FREEZE_ROWS)
+        self._lap_rows = max(export.rows_left, FREEZE_ROWS)
         self._lap_end = export.sent + self._lap_rows
 
     def _is_lap_sent(self, export: SlotExport) -> bool:
@@ -430,16 +434,16 @@ class OutgoingMove:
         driver = self._driver
         if driver.applier.slots.frozen or driver.intake.held.moves:
             return False
-        since_ms = now_ms - self._sender.freeze_ms.get(self.source, 0)
+        since_ms = now_ms - self._sender.next_freeze_ms.get(self.source, 0)
         return since_ms >= (CONFIRM_GAP_MS_MAX if driver.leases.unconfirmed else 0)
 
-    def _stage(self, now_ms: int, export: SlotExport) -> None:
+    def _send_chunks(self, now_ms: int, export: SlotExport) -> None:
         """Sends chunks of the slots' rows to the target group, up to the limit of unacknowledged chunks. If a
         chunk was lost, it resends the unacknowledged chunks instead."""
         if self._must_resend:
             # The target accepts chunks only in order, so resend all unacknowledged chunks once no request is
             # in flight.
-            if not self._in_flight:
+            if not self._unanswered:
                 self._must_resend = False
                 for number, record in self._unacknowledged.items():
                     self._send(number, self.target, record)
@@ -447,121 +451,121 @@ class OutgoingMove:
         is_frozen = self.phase == Phase.FINISH
         # Only the first pass is rate-limited, and only while it keeps up with the writers: a backlog of rows
         # lengthens the freeze.
-        is_paced = not is_frozen and not self._lap_rows and export.left <= export.sent + FREEZE_ROWS
+        is_paced = not is_frozen and not self._lap_rows and export.rows_left <= export.sent + FREEZE_ROWS
         chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX if is_paced else FAST_CHUNKS_MAX
         while len(self._unacknowledged) < chunks_max and not self._is_lap_sent(export):
-            if is_paced and now_ms < self._sender.free_ms:
+            if is_paced and now_ms < self._sender.next_chunk_ms:
                 return
-            if sum([len(sent) for sent in self._unacknowledged.values()]) >= UNACKNOWLEDGED_BYTES_MAX:
+            if sum([len(chunk) for chunk in self._unacknowledged.values()]) >= UNACKNOWLEDGED_BYTES_MAX:
                 return
             number = export.chunks
             body = export.stage(CHUNK_BYTES, self._work)
             if body is None:
-                if export.left:  # The round's budget is spent.
-                    self._continue()
+                if export.rows_left:  # The round's budget is spent.
+                    self._schedule_round()
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
             self._unacknowledged[number] = record
-            if self._outgoing is not None:
-                self._outgoing.copied += len(body)
+            if self._space_reservation is not None:
+                self._space_reservation.copied += len(body)
             if is_paced:
                 self._sender.spend(now_ms, len(record))
             self._send(number, self.target, record)
 
     def _freeze(self, now_ms: int) -> None:
         """Proposes the record that freezes the slots. From now on, requests for these slots wait."""
-        self._enter(Phase.FREEZE)
-        self._times[0], self._times[-1] = now_ms, 0
+        self._enter_phase(Phase.FREEZE)
+        self._timestamps_ms[0], self._timestamps_ms[-1] = now_ms, 0
         self._driver.leases.unconfirmed.clear()
         self._driver.intake.hold(self.id, self.slots, self._outbox)
-        self._log(MoveStep.FREEZE, self.source, 0, encode_slots(self._epochs))
+        self._propose_step(MoveStep.FREEZE, self.source, 0, encode_slots(self._epochs))
 
     def _finish(self, now_ms: int) -> None:
         """Sends the last rows of the frozen (paused) slots to the target group, immediately followed by the
         ACTIVATE record, which makes the target serve the slots."""
         export = self._export
         if export is None:
-            self._enter(Phase.REFUSE)
+            self._enter_phase(Phase.REFUSE)
             return
-        self._stage(now_ms, export)
+        self._send_chunks(now_ms, export)
         if self._must_resend or self._is_activating:
             return
         # The activation need not wait for acknowledgements. The target refuses it if a chunk is missing.
         if export.is_complete:
-            self._times[2] = now_ms
+            self._timestamps_ms[2] = now_ms
             self._is_activating = True
-            record = Move(MoveStep.ACTIVATE, self.id, self.attempt, export.chunks, export.activation())
+            record = Move(MoveStep.ACTIVATE, self.id, self.attempt, export.chunks, export.encode_activation())
             self._send(_ACTIVATION, self.target, encode_move(record))
         elif self._driver.applying.is_dirty:  # The last changes before the freeze have yet to be flushed.
             self._driver.applying.flush_soon()
-            self._continue()
+            self._schedule_round()
 
     # --- Answers ------------------------------------------------------------------------------------
 
-    def answered(self, now_ms: int, chunk: int, answer: bytes) -> None:
+    def on_answer(self, now_ms: int, chunk: int, answer: bytes) -> None:
         """Handles the answer to a request of this slot move: continues the move, or schedules a retry. If the
         request carried a batch of rows, ``chunk`` is that batch's serial number."""
-        self._in_flight -= 1
-        self._continue()
+        self._unanswered -= 1
+        self._schedule_round()
         code, _, result = decode_answer(answer)
         if code not in (Code.OK, Code.CONDITION):  # CONDITION: logged, but the state machine rejected it.
-            self._failed(now_ms, chunk)
+            self._schedule_retry(now_ms, chunk)
             return
-        self._tries = 0
-        is_done = code == Code.OK
+        self._failures = 0
+        is_accepted = code == Code.OK
         if self.phase in (Phase.COPY, Phase.FINISH):
-            self._target_answered(now_ms, chunk, is_done, result)
+            self._on_target_answer(now_ms, chunk, is_accepted, result)
         elif self.phase == Phase.FREEZE:
-            if is_done:
-                self._times[1] = now_ms
-                self._enter(Phase.FINISH)
+            if is_accepted:
+                self._timestamps_ms[1] = now_ms
+                self._enter_phase(Phase.FINISH)
             # This node's copy of group 0's state is stale, or another move has frozen one of the slots.
             else:
                 self._driver.intake.resume(self.id, self._outbox)
-                self._copy_again(now_ms)
+                self._restart_copy(now_ms)
         elif self.phase == Phase.PUBLISH:
             # A new state of group 0 ends this phase, not this answer, because RELEASE needs the version of
             # the new shard map.
-            self._retry_at_ms = now_ms + PUBLISHED_MS
+            self._retry_at_ms = now_ms + PUBLISH_RETRY_MS
         elif self.phase == Phase.RELEASE:
-            self._sender.freeze_ms[self.source] = now_ms + FREEZE_GAP_MS
-            self._enter(Phase.DONE)
+            self._sender.next_freeze_ms[self.source] = now_ms + FREEZE_GAP_MS
+            self._enter_phase(Phase.DONE)
         elif self.phase == Phase.REFUSE:
-            if is_done:
-                self._enter(Phase.THAW)
+            if is_accepted:
+                self._enter_phase(Phase.THAW)
             elif decode_progress(result).state == MoveState.ACTIVATED:
-                self._enter(Phase.PUBLISH)
+                self._enter_phase(Phase.PUBLISH)
             else:
-                self._failed(now_ms, chunk)
+                self._schedule_retry(now_ms, chunk)
         elif self.phase == Phase.THAW:
             frozen = self._driver.applier.slots.frozen.get(self.id)
             if frozen is None:
                 self._driver.intake.resume(self.id, self._outbox)
-                self._copy_again(now_ms)
+                self._restart_copy(now_ms)
             else:  # Another attempt has frozen the slots, and the target must refuse that attempt too.
                 self.attempt = frozen.attempt
-                self._enter(Phase.REFUSE)
+                self._enter_phase(Phase.REFUSE)
 
-    def _target_answered(self, now_ms: int, chunk: int, is_done: bool, result: bytes) -> None:
+    def _on_target_answer(self, now_ms: int, chunk: int, is_accepted: bool, result: bytes) -> None:
         """Handles the target group's answer to the batch of rows with the serial number ``chunk``. If
         ``chunk`` is ``_ACTIVATION``, the request was instead the final record that makes the target serve the
         slots.
 
-        ``is_done`` says whether the target accepted the request. If it did not, ``result`` encodes how far
-        the move has come at the target.
+        ``is_accepted`` says whether the target accepted the request. If it did not, ``result`` encodes how
+        far the move has come at the target.
         """
-        if is_done:
+        if is_accepted:
             if chunk == _ACTIVATION:
-                self._times[3] = now_ms
+                self._timestamps_ms[3] = now_ms
                 self._end_export()
-                self._enter(Phase.PUBLISH)
+                self._enter_phase(Phase.PUBLISH)
             else:
                 self._unacknowledged.pop(chunk, None)
             return
         progress = decode_progress(result)
         if progress.state == MoveState.ACTIVATED:
             self._end_export()
-            self._enter(Phase.PUBLISH)
+            self._enter_phase(Phase.PUBLISH)
         elif (
             progress.state == MoveState.STAGING
             and progress.attempt == self.attempt
@@ -570,31 +574,31 @@ class OutgoingMove:
             self._must_resend = True  # The next chunk that the target expects was lost.
             self._is_activating = False
         elif self.phase == Phase.COPY:
-            self._copy_again(now_ms)
+            self._restart_copy(now_ms)
         else:  # The target cannot finish this attempt. The slots may thaw only after it has refused.
             self._end_export()
-            self._enter(Phase.REFUSE)
+            self._enter_phase(Phase.REFUSE)
 
-    def _copy_again(self, now_ms: int) -> None:
+    def _restart_copy(self, now_ms: int) -> None:
         """Abandons the current copy of the slots' rows, and starts copying from the beginning after a
         pause."""
         self._end_export()
-        self._enter(Phase.COPY)
-        self._retry_at_ms = now_ms + RETRIES_MAX * RETRY_MS
+        self._enter_phase(Phase.COPY)
+        self._retry_at_ms = now_ms + RETRY_BACKOFF_MAX * RETRY_MS
 
-    def _failed(self, now_ms: int, chunk: int) -> None:
+    def _schedule_retry(self, now_ms: int, chunk: int) -> None:
         """Schedules the retry of a request that had no effect, or whose outcome is unknown. The first retry
         is immediate, since another leader may be known by now. ``chunk`` is ``_ACTIVATION`` if the request
         was the final record that makes the target group serve the slots."""
         if self.phase == Phase.FREEZE:  # The freeze was not logged, unless the leadership is lost.
             self._driver.intake.resume(self.id, self._outbox)
-            self._enter(Phase.COPY)
+            self._enter_phase(Phase.COPY)
             self._must_resend = True  # Answers to chunks in flight at the freeze were ignored.
         elif chunk == _ACTIVATION:
             self._is_activating = False
         elif self.phase in (Phase.COPY, Phase.FINISH):
             self._must_resend = True
         self._retry_at_ms = (
-            now_ms + min(self._tries, RETRIES_MAX if self.phase == Phase.COPY else 1) * RETRY_MS
+            now_ms + min(self._failures, RETRY_BACKOFF_MAX if self.phase == Phase.COPY else 1) * RETRY_MS
         )
-        self._tries += 1
+        self._failures += 1

@@ -38,23 +38,23 @@ class Sequencers:
         if unfit or self._unfit:
             self._unfit = unfit
             for driver in self._groups.all.values():
-                self.tell(driver)
+                self.update_replica(driver)
 
-    def tell(self, driver: GroupDriver) -> None:
+    def update_replica(self, driver: GroupDriver) -> None:
         """Tells a replica which members of its group must not become the sequencer, because their nodes are
         unfit to lead."""
         members = [member for member, node in driver.leadership.nodes.items() if node in self._unfit]
         driver.replica.avoid_sequencers(frozenset(members))
 
-    def replace(self, count: int, staying: Container[NodeId]) -> None:
+    def replace(self, count: int, exempt_nodes: Container[NodeId]) -> None:
         """Replaces the sequencer in up to ``count`` groups that this node leads, by beginning a new view. It
         does so where the sequencer is on another node that is unfit to lead. Sequencers on the nodes in
-        ``staying`` keep their role."""
+        ``exempt_nodes`` keep their role."""
         if not self._unfit:
             return
         for driver in self._groups.all.values():
             node = driver.leadership.sequencer_node
-            if node is None or node == self._node or node not in self._unfit or node in staying:
+            if node is None or node == self._node or node not in self._unfit or node in exempt_nodes:
                 continue
             if count and self._may_change_view(driver):
                 driver.replica.replace_sequencer()
@@ -78,8 +78,8 @@ class Sequencers:
             return False
         can_log = {
             member: node in self._working
-            and self._disk.of_peers.get(node) != Shortage.SEVERE
-            and leadership.has_answered(node)
+            and self._disk.peer_shortages.get(node) != Shortage.SEVERE
+            and leadership.is_caught_up(node)
             for member, node in leadership.nodes.items()
         }
         can_log[replica.id] = True

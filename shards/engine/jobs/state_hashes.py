@@ -26,7 +26,7 @@ from quorate.shards.engine.jobs.replica_comparisons import ReplicaComparisons
 from quorate.shards.replica.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
-from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.messages.wire import SectionKind, encode_section
 
 _GROUP_BITS: Final = 32
 WAITING_MAX: Final = 16
@@ -43,13 +43,13 @@ class HashRequest:
     __slots__ = (
         "began_ms",
         "clients",
-        "has_news",
+        "groups_to_retry",
+        "has_new_hash",
         "hashes",
         "heard_ms",
         "map_version",
         "missing",
         "number",
-        "repeat",
     )
 
     def __init__(
@@ -64,10 +64,10 @@ class HashRequest:
         """The (group, node) of each replica whose hash has not arrived yet."""
         self.hashes: dict[GroupId, list[Hash]] = {}
         """The hashes of each group's replicas, all for the same marker."""
-        self.repeat: set[GroupId] = set()
+        self.groups_to_retry: set[GroupId] = set()
         """The groups to ask again, since the record that requests the hashes, or a hash itself, may have been
         lost."""
-        self.has_news = False
+        self.has_new_hash = False
         """Whether a hash has arrived since the last tick."""
         self.map_version = 0
         """The shard map version at which removed replicas were last dropped from ``missing``."""
@@ -101,7 +101,7 @@ class StateHashes:
         self._request: HashRequest | None = None
         self._waiting: dict[int, list[int]] = {}
         """The numbers of the client requests that wait for the next collection of hashes, by connection."""
-        self._next = 0
+        self._last_number = 0
 
     def ask(self, now_ms: int, connection: int, request: int) -> None:
         """Queues a client's request for the state hashes of all replicas. The engine answers it once all
@@ -111,89 +111,91 @@ class StateHashes:
             raise ProtocolError(f"more than {WAITING_MAX} requests for hashes at once")
         waiting.append(request)
         if self._request is None:
-            self._begin(now_ms)
+            self._begin_collection(now_ms)
 
-    def _begin(self, now_ms: int) -> None:
+    def _begin_collection(self, now_ms: int) -> None:
         """Starts one collection of hashes for all waiting client requests: proposes to every group a marker,
         the record that makes each replica hash its state."""
-        missing = self._placed()
-        self._next += 1
-        self._request = HashRequest(self._next, self._waiting, now_ms, missing)
+        missing = self._list_placed_replicas()
+        self._last_number += 1
+        self._request = HashRequest(self._last_number, self._waiting, now_ms, missing)
         self._waiting = {}
-        self._propose({group for group, _ in missing})
+        self._propose_markers({group for group, _ in missing})
 
-    def _placed(self) -> set[tuple[GroupId, NodeId]]:
+    def _list_placed_replicas(self) -> set[tuple[GroupId, NodeId]]:
         """Returns the (group, node) of each replica in the shard map."""
         shard_map = self._cluster.shard_map
         if shard_map is None:
             return set()
         return {(group, node) for group, info in shard_map.groups.items() for _, node in info.replicas}
 
-    def _propose(self, groups: set[GroupId]) -> None:
-        nonce = Nonce(self._node, self._boot_id, self._next)
+    def _propose_markers(self, groups: set[GroupId]) -> None:
+        nonce = Nonce(self._node, self._boot_id, self._last_number)
         marker = encode_marker(Marker(nonce.encode()))
         for group in sorted(groups):
-            request = self._next << _GROUP_BITS | group
+            request = self._last_number << _GROUP_BITS | group
             self._send_request(NodePart.STATE_HASHES, request, group, marker)
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Handles a group's answer to the proposed record that makes its replicas hash their state, and
         schedules a retry if it failed. ``origin.request`` has the group's id in its low ``_GROUP_BITS`` bits.
         The higher bits say which collection of hashes the record was for, so that late answers are
         ignored."""
-        current, request = self._request, origin.request
-        if current is not None and current.number == request >> _GROUP_BITS and answer[0] != Code.OK:
-            current.repeat.add(GroupId(request & (1 << _GROUP_BITS) - 1))
+        collection, request = self._request, origin.request
+        if collection is not None and collection.number == request >> _GROUP_BITS and answer[0] != Code.OK:
+            collection.groups_to_retry.add(GroupId(request & (1 << _GROUP_BITS) - 1))
 
     def peer_up(self, node: NodeId) -> None:
         """Asks again for the missing state hashes of a node that has just connected. The node could not send
         the hashes that it computed while it was disconnected."""
-        current = self._request
-        if current is not None:
-            current.repeat.update(group for group, at in current.missing if at == node)
+        collection = self._request
+        if collection is not None:
+            collection.groups_to_retry.update(
+                group for group, replica_node in collection.missing if replica_node == node
+            )
 
     def send(self, group: GroupId, state: StateHash) -> None:
         """Sends the state hash of one of this node's replicas to the node that asked for it."""
-        asked = decode_nonce(state.nonce)
-        if asked is None:
+        nonce = decode_nonce(state.nonce)
+        if nonce is None:
             return
-        node = asked.node
+        node = nonce.node
         report = [state.nonce, group, self._node, state.revision, state.digest, state.rows]
         if node == self._node:
-            if asked.is_paced:
-                self._comparisons.hashed(asked.number, state)
-            self._add(asked, report)
+            if nonce.is_paced:
+                self._comparisons.on_own_hash(nonce.number, state)
+            self._record_hash(nonce, report)
         elif node in self._connected:
-            self._send(node, Priority.LOG, section(SectionKind.HASH, pack(report)))
+            self._send(node, Priority.LOG, encode_section(SectionKind.HASH, pack(report)))
 
     def on_section(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Records the state hash that another node has sent for one of its replicas. Raises ProtocolError."""
         report = _decode_report(payload)
-        asked = None if report is None else decode_nonce(report[0])
-        if report is None or asked is None:
+        nonce = None if report is None else decode_nonce(report[0])
+        if report is None or nonce is None:
             raise ProtocolError("a malformed HASH section")
-        self._add(asked, report)
+        self._record_hash(nonce, report)
 
-    def _add(self, asked: Nonce, report: list[Any]) -> None:
+    def _record_hash(self, nonce: Nonce, report: list[Any]) -> None:
         _, group, node, revision, digest, rows = report
-        current = self._request
-        if asked.boot_id != self._boot_id:
+        collection = self._request
+        if nonce.boot_id != self._boot_id:
             return
-        if asked.is_paced:
-            self._comparisons.add(group, node, asked.number, (revision, digest, rows))
+        if nonce.is_paced:
+            self._comparisons.add(group, node, nonce.number, (revision, digest, rows))
             return
-        if current is None or current.number != asked.number:
+        if collection is None or collection.number != nonce.number:
             return
-        hashes = current.hashes.setdefault(group, [])
+        hashes = collection.hashes.setdefault(group, [])
         if hashes and hashes[0]["revision"] < revision:
             # This hash is for a later marker of the same request. Replicas that reported for the earlier
             # marker will report again.
-            current.missing.update((group, row["node"]) for row in hashes)
+            collection.missing.update((group, row["node"]) for row in hashes)
             hashes.clear()
-        if (group, node) not in current.missing or (hashes and hashes[0]["revision"] > revision):
+        if (group, node) not in collection.missing or (hashes and hashes[0]["revision"] > revision):
             return
-        current.missing.discard((group, node))
-        current.has_news = True
+        collection.missing.discard((group, node))
+        collection.has_new_hash = True
         hashes.append(
             {"group": group, "node": node, "revision": revision, "hash": digest.hex(), "rows": rows}
         )
@@ -202,31 +204,31 @@ class StateHashes:
         """Answers the waiting clients once all replicas' state hashes have arrived or the wait has timed out,
         and starts the next collection if more clients wait. Until then, it asks groups again whose request or
         hash may have been lost."""
-        current = self._request
-        if current is None:
+        collection = self._request
+        if collection is None:
             return
         shard_map = self._cluster.shard_map
-        if shard_map is not None and shard_map.version != current.map_version:
-            current.map_version = shard_map.version  # Replicas may have left, and groups may be gone.
-            current.missing &= self._placed()
-        if current.has_news or self._is_hashing():
-            current.has_news = False
-            current.heard_ms = now_ms
+        if shard_map is not None and shard_map.version != collection.map_version:
+            collection.map_version = shard_map.version  # Replicas may have left, and groups may be gone.
+            collection.missing &= self._list_placed_replicas()
+        if collection.has_new_hash or self._is_hashing():
+            collection.has_new_hash = False
+            collection.heard_ms = now_ms
         # Other nodes need about as long for their replicas as this one. Large states take minutes.
-        grace_ms = max(self._settings.hashes_timeout_ms, current.heard_ms - current.began_ms)
-        if current.missing and now_ms < current.heard_ms + grace_ms:
-            repeat, current.repeat = current.repeat, set()
-            self._propose(repeat & {group for group, _ in current.missing})
+        grace_ms = max(self._settings.hashes_timeout_ms, collection.heard_ms - collection.began_ms)
+        if collection.missing and now_ms < collection.heard_ms + grace_ms:
+            groups_to_retry, collection.groups_to_retry = collection.groups_to_retry, set()
+            self._propose_markers(groups_to_retry & {group for group, _ in collection.missing})
             return
         self._request = None
-        rows = (row for hashes in current.hashes.values() for row in hashes)
+        rows = (row for hashes in collection.hashes.values() for row in hashes)
         hashes = sorted(rows, key=lambda row: (row["group"], row["node"]))
-        missing = [[group, node] for group, node in sorted(current.missing)]
-        for connection, requests in current.clients.items():
+        missing = [[group, node] for group, node in sorted(collection.missing)]
+        for connection, requests in collection.clients.items():
             for request in requests:
                 self._answer(connection, request, hashes, missing)
         if self._waiting:
-            self._begin(now_ms)
+            self._begin_collection(now_ms)
 
     def _is_hashing(self) -> bool:
         return any(driver.applying.is_hashing for driver in self._groups.values())

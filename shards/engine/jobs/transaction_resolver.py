@@ -13,13 +13,13 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.wire.attempt_records import NodeOp, node_record
+from quorate.primitives.wire.attempt_records import NodeOp, encode_node_record
 from quorate.primitives.wire.ids import SlotId
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
 
-DECISIONS_A_TICK_MAX: Final = 16_384
+DECISIONS_PER_TICK_MAX: Final = 16_384
 UNANSWERED_MAX: Final = 65_536
 
 
@@ -41,9 +41,9 @@ class TransactionResolver:
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
         self._send_request: Final = send_request
-        self._waiting: Final[dict[int, Callable[[int], None]]] = {}
+        self._callbacks: Final[dict[int, Callable[[int], None]]] = {}
         """For each unanswered request, by number: the callback that gets the status code of its answer."""
-        self._next = 0
+        self._last_number = 0
 
     def take(self, driver: GroupDriver) -> None:
         """Resolves overdue reservations and cleans up old decisions, in the slots that the group has reported
@@ -52,26 +52,26 @@ class TransactionResolver:
         due = list(two_phase.due) if driver.leads else []
         two_phase.due.clear()
         for slot in due:
-            for attempt, reservation in two_phase.overdue(slot):
+            for attempt, reservation in two_phase.list_overdue(slot):
                 args = [reservation.decider, attempt, *reservation.ticket]
-                self._send(NodeOp.RESOLVE, args, then=partial(self._resolved, slot, attempt))
-            self._sweep(slot, dict(islice(two_phase.decisions.get(slot, {}).items(), DECISIONS_A_TICK_MAX)))
+                self._send(NodeOp.RESOLVE, args, then=partial(self._on_resolved, slot, attempt))
+            self._sweep(slot, dict(islice(two_phase.decisions.get(slot, {}).items(), DECISIONS_PER_TICK_MAX)))
 
-    def _resolved(self, slot: int, attempt: bytes, code: int) -> None:
+    def _on_resolved(self, slot: int, attempt: bytes, code: int) -> None:
         if code in (Code.OK, Code.CONDITION):
             self._send(NodeOp.FINISH_ALL, [slot, code == Code.OK], attempt)
 
-    def _sweep(self, slot: int, decided: dict[bytes, list[int]]) -> None:
+    def _sweep(self, slot: int, decisions: dict[bytes, list[int]]) -> None:
         by_slot: dict[int, list[bytes]] = {}
-        for attempt, others in decided.items():
-            for other in others:
-                by_slot.setdefault(other, []).append(attempt)
-        sweep = _Sweep(slot, decided, len(by_slot))
-        for other, attempts in by_slot.items():
-            finished = partial(self._finished, sweep, attempts)
-            self._send(NodeOp.FINISH_ALL, [other, True], b"".join(attempts), finished)
+        for attempt, other_slots in decisions.items():
+            for other_slot in other_slots:
+                by_slot.setdefault(other_slot, []).append(attempt)
+        sweep = _Sweep(slot, decisions, len(by_slot))
+        for other_slot, attempts in by_slot.items():
+            on_finished = partial(self._on_finished, sweep, attempts)
+            self._send(NodeOp.FINISH_ALL, [other_slot, True], b"".join(attempts), on_finished)
 
-    def _finished(self, sweep: _Sweep, attempts: list[bytes], code: int) -> None:
+    def _on_finished(self, sweep: _Sweep, attempts: list[bytes], code: int) -> None:
         if code != Code.OK:
             for attempt in attempts:
                 sweep.attempts.pop(attempt, None)
@@ -85,15 +85,15 @@ class TransactionResolver:
         shard_map = self._cluster.shard_map
         if shard_map is None:
             return
-        self._next += 1
-        self._waiting.pop(self._next - UNANSWERED_MAX, None)
+        self._last_number += 1
+        self._callbacks.pop(self._last_number - UNANSWERED_MAX, None)
         if then is not None:
-            self._waiting[self._next] = then
+            self._callbacks[self._last_number] = then
         group = shard_map.group(SlotId(args[0]))
-        self._send_request(NodePart.ATTEMPTS, self._next, group, node_record(op, args, body))
+        self._send_request(NodePart.ATTEMPTS, self._last_number, group, encode_node_record(op, args, body))
 
-    def answered(self, origin: Origin, answer: bytes) -> None:
+    def on_answer(self, origin: Origin, answer: bytes) -> None:
         """Passes the status code of a group's answer to the callback of the request, if it has one."""
-        then = self._waiting.pop(origin.request, None)
-        if then is not None:
-            then(answer[0])
+        callback = self._callbacks.pop(origin.request, None)
+        if callback is not None:
+            callback(answer[0])

@@ -107,7 +107,7 @@ def needs_cut(driver: GroupDriver) -> bool:
 class _Transfer:
     """The transfer of one group's state to a client that takes a backup."""
 
-    __slots__ = ("_buffer", "_digest", "_rows", "_walk", "asked_ms", "number", "piece", "reply")
+    __slots__ = ("_buffer", "_cursor", "_digest", "_rows", "asked_ms", "number", "piece", "reply")
 
     def __init__(self, head: StateHead, view: StateView) -> None:
         self.number = -1
@@ -117,7 +117,7 @@ class _Transfer:
         self.reply: Callable[[bytes], object] | None = None
         """The callback that gets the next piece; None until the client asks for that piece."""
         self.asked_ms = 0
-        self._walk: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
+        self._cursor: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
         self._buffer: Final = bytearray(encode_row(b"", encode_state_head(head)))
         self._digest: Final = xxhash.xxh3_128()
         self._rows = 0
@@ -125,16 +125,16 @@ class _Transfer:
     @property
     def is_finished(self) -> bool:
         """Whether the last piece of the group's backup has been produced."""
-        return self._walk is None and not self._buffer
+        return self._cursor is None and not self._buffer
 
     def advance(self, piece_bytes: int) -> tuple[int, int]:
         """Sends the next ``piece_bytes`` of the group's backup to the waiting client. Returns the piece's
         size, and how many rows were read for it."""
         rows_before, buffer = self._rows, self._buffer
-        while self._walk is not None and len(buffer) < piece_bytes:
-            pair = next(self._walk, None)
+        while self._cursor is not None and len(buffer) < piece_bytes:
+            pair = next(self._cursor, None)
             if pair is None:
-                self._walk = None  # Frees the cursor.
+                self._cursor = None  # Frees the cursor.
                 buffer += encode_row(b"", encode_state_end(self._rows, self._digest.digest()))
             else:
                 row = encode_row(*pair)
@@ -169,11 +169,11 @@ class Backups:
         self._groups: Final = groups
         self._settings: Final = settings
         self._store: Final = store
-        self._beginning: dict[tuple[GroupId, int], Callable[[bytes], object]] = {}
+        self._starting: dict[tuple[GroupId, int], Callable[[bytes], object]] = {}
         """The reply callbacks of the transfers that start as soon as their group's applied state is flushed,
         by (group, transfer id)."""
         self._transfers: dict[tuple[GroupId, int], _Transfer] = {}
-        self._asked: dict[tuple[GroupId, int], None] = {}
+        self._requested: dict[tuple[GroupId, int], None] = {}
         """The transfers whose next piece a client waits for, in the order of the requests."""
         self._cuts: Final[dict[int, _Cut]] = {}
         self._pace: Final = Pace(settings.snapshot_bytes_a_second // 2)
@@ -181,12 +181,12 @@ class Backups:
     @property
     def is_idle(self) -> bool:
         """Whether no client is waiting for the next piece of a backup."""
-        return not (self._beginning or self._asked)
+        return not (self._starting or self._requested)
 
     def is_running(self, now_ms: int) -> bool:
         """Whether a backup is reading from this node."""
         return (
-            bool(self._beginning)
+            bool(self._starting)
             or bool(self._cuts)
             or any(
                 not transfer.is_finished or now_ms - transfer.asked_ms < _BETWEEN_GROUPS_MS
@@ -197,14 +197,14 @@ class Backups:
     @property
     def _is_full(self) -> bool:
         """Whether this node already serves the maximum number of backup transfers."""
-        under_way = [key for key, transfer in self._transfers.items() if not transfer.is_finished]
-        single = [key for key in (*self._beginning, *under_way) if key[1] not in self._cuts]
-        return len(single) + len(self._cuts) >= TRANSFERS_MAX
+        unfinished = [key for key, transfer in self._transfers.items() if not transfer.is_finished]
+        outside_cuts = [key for key in (*self._starting, *unfinished) if key[1] not in self._cuts]
+        return len(outside_cuts) + len(self._cuts) >= TRANSFERS_MAX
 
     @property
-    def awaited(self) -> set[GroupId]:
+    def groups_to_flush(self) -> set[GroupId]:
         """The groups that must be flushed before a waiting backup can read their state from the store."""
-        return {group for group, _ in self._beginning}
+        return {group for group, _ in self._starting}
 
     def ask(
         self, now_ms: int, driver: GroupDriver, transfer: int, number: int, reply: Callable[[bytes], object]
@@ -218,12 +218,12 @@ class Backups:
         """
         key = driver.group, transfer
         if key not in self._transfers and not number:
-            if key not in self._beginning and self._is_full:
+            if key not in self._starting and self._is_full:
                 return False
-            self._beginning[key] = reply
+            self._starting[key] = reply
             self._groups.touch(driver)
         else:
-            self._continue(now_ms, key, number, reply)
+            self._request_piece(now_ms, key, number, reply)
         return True
 
     def open(self, now_ms: int, driver: GroupDriver, cut: int, reply: Callable[[bytes], object]) -> bool:
@@ -235,7 +235,7 @@ class Backups:
                 return False
             self._cuts[cut] = _Cut()
         self.keep(now_ms, cut)
-        self._beginning[driver.group, cut] = reply
+        self._starting[driver.group, cut] = reply
         self._groups.touch(driver)
         return True
 
@@ -246,46 +246,46 @@ class Backups:
         the cut ``cut``. ``reply`` is called with the piece, perhaps in a later round, or with no bytes if the
         piece is unknown."""
         if self.keep(now_ms, cut) and not number and group in self._cuts[cut].unread:
-            self._add((group, cut), self._cuts[cut].unread.pop(group))
-        self._continue(now_ms, (group, cut), number, reply)
+            self._add_transfer((group, cut), self._cuts[cut].unread.pop(group))
+        self._request_piece(now_ms, (group, cut), number, reply)
 
     def keep(self, now_ms: int, cut: int) -> bool:
         """Postpones the expiry of a cut's cursors. Returns False if the node does not know the cut."""
-        known = self._cuts.get(cut)
-        if known is not None:
-            known.asked_ms = now_ms
-        return known is not None
+        cut_state = self._cuts.get(cut)
+        if cut_state is not None:
+            cut_state.asked_ms = now_ms
+        return cut_state is not None
 
     def close(self, cut: int) -> None:
         """Frees the cursors of a cut."""
         self._cuts.pop(cut, None)
-        for key in [key for key in (*self._beginning, *self._transfers) if key[1] == cut]:
-            self._end(key)
+        for key in [key for key in (*self._starting, *self._transfers) if key[1] == cut]:
+            self._end_transfer(key)
 
-    def _continue(
+    def _request_piece(
         self, now_ms: int, key: tuple[GroupId, int], number: int, reply: Callable[[bytes], object]
     ) -> None:
-        known = self._transfers.get(key)
-        if known is not None and number == known.number:
-            known.asked_ms = now_ms
-            reply(known.piece)
-        elif known is not None and number == known.number + 1:
-            known.asked_ms = now_ms
-            known.reply = reply
-            self._asked[key] = None
+        transfer = self._transfers.get(key)
+        if transfer is not None and number == transfer.number:
+            transfer.asked_ms = now_ms
+            reply(transfer.piece)
+        elif transfer is not None and number == transfer.number + 1:
+            transfer.asked_ms = now_ms
+            transfer.reply = reply
+            self._requested[key] = None
         else:
             reply(UNKNOWN)
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Ends the transfers of a group whose replica on this node was destroyed."""
-        single = [key for key in self._transfers if key[1] not in self._cuts]
-        for key in [key for key in (*self._beginning, *single) if key[0] == group]:
-            self._end(key)
+        outside_cuts = [key for key in self._transfers if key[1] not in self._cuts]
+        for key in [key for key in (*self._starting, *outside_cuts) if key[0] == group]:
+            self._end_transfer(key)
 
-    def _end(self, key: tuple[GroupId, int]) -> None:
+    def _end_transfer(self, key: tuple[GroupId, int]) -> None:
         transfer = self._transfers.pop(key, None)
-        self._asked.pop(key, None)
-        for reply in (self._beginning.pop(key, None), None if transfer is None else transfer.reply):
+        self._requested.pop(key, None)
+        for reply in (self._starting.pop(key, None), None if transfer is None else transfer.reply):
             if reply is not None:
                 reply(UNKNOWN)
 
@@ -299,55 +299,55 @@ class Backups:
                 and now_ms - transfer.asked_ms > silence_ms
                 and key[1] not in self._cuts
             ):
-                self._end(key)
+                self._end_transfer(key)
         for number, cut in list(self._cuts.items()):
             if now_ms - cut.asked_ms > CUT_SILENCE_MS:
                 self.close(number)
-        for key in list(self._beginning):
+        for key in list(self._starting):
             if not self._groups.all[key[0]].leads:
-                self._end(key)
+                self._end_transfer(key)
 
     def wake_in_ms(self, now_ms: int) -> int:
         """Returns the milliseconds until the backup transfers next need a round of the engine, if no request
         arrives earlier."""
-        if self._beginning:
+        if self._starting:
             return _POLL_MS
-        return self._pace.wait_ms(now_ms) if self._asked else self._settings.snapshot_silence_ms
+        return self._pace.wait_ms(now_ms) if self._requested else self._settings.snapshot_silence_ms
 
     def round(self, now_ms: int) -> None:
         """Starts waiting backup transfers, and sends at most one piece of a group's state to a client. The
         transfers take turns."""
-        for key in list(self._beginning):
-            self._begin(now_ms, key)
-        if self._asked and not self._pace.wait_ms(now_ms):
-            key = next(iter(self._asked))
-            del self._asked[key]
+        for key in list(self._starting):
+            self._start_transfer(now_ms, key)
+        if self._requested and not self._pace.wait_ms(now_ms):
+            key = next(iter(self._requested))
+            del self._requested[key]
             piece_bytes = min(self._settings.snapshot_part_bytes, PIECE_BYTES_MAX)
-            self._pace.took(now_ms, *self._transfers[key].advance(piece_bytes))
+            self._pace.charge(now_ms, *self._transfers[key].advance(piece_bytes))
 
-    def _begin(self, now_ms: int, key: tuple[GroupId, int]) -> None:
+    def _start_transfer(self, now_ms: int, key: tuple[GroupId, int]) -> None:
         driver = self._groups.all[key[0]]
-        if driver.applying.is_dirty or not driver.applied_inherited:
+        if driver.applying.is_dirty or not driver.has_applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
-        reply, cut = self._beginning.pop(key), self._cuts.get(key[1])
+        reply, cut = self._starting.pop(key), self._cuts.get(key[1])
         # The group came to need a cut only after the request arrived. The client's retry is refused.
         if cut is None and needs_cut(driver):
             reply(UNKNOWN)
             return
         applier, applied = driver.applier, driver.applying.applied
-        slots = applier.slots.owned()
+        slots = applier.slots.list_owned()
         head = StateHead(SNAPSHOT_VERSION, applied, applier.revision, applier.log_time_ms, slots)
         transfer = _Transfer(head, self._store.state_snapshot(driver.group, driver.epoch))
         if cut is None:
-            self._add(key, transfer)
-            self._continue(now_ms, key, 0, reply)
+            self._add_transfer(key, transfer)
+            self._request_piece(now_ms, key, 0, reply)
         else:
             cut.unread[driver.group] = transfer
             reply(encode_state_head(head))
 
-    def _add(self, key: tuple[GroupId, int], transfer: _Transfer) -> None:
+    def _add_transfer(self, key: tuple[GroupId, int], transfer: _Transfer) -> None:
         self._transfers[key] = transfer
-        finished = [known for known, other in self._transfers.items() if other.is_finished]
-        for known in finished[:-TRANSFERS_MAX]:
-            if known not in self._beginning:
-                self._end(known)
+        finished = [other_key for other_key, other in self._transfers.items() if other.is_finished]
+        for old_key in finished[:-TRANSFERS_MAX]:
+            if old_key not in self._starting:
+                self._end_transfer(old_key)

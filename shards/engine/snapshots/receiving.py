@@ -30,7 +30,7 @@ from quorate.shards.engine.snapshots.wire import (
     SNAPSHOT_VERSION,
     Part,
     Reply,
-    Taken,
+    ReplyStatus,
     decode_end,
     decode_head,
     decode_rows,
@@ -63,11 +63,11 @@ class IncomingSnapshot:
         self.term: Final[Term] = message.log_term
         self.membership: Final = membership
         self.epoch: Final = epoch
-        self.heard_ms = now_ms
+        self.last_part_ms = now_ms
         """When a part last arrived."""
         self.is_complete = False
         """Whether all rows are stored and their hash is right."""
-        self.expected = 1
+        self.next_part = 1
         """The number of the next part to store. Part 0 is the snapshot's header, which has already been
         handled."""
         self._has_rows = False
@@ -76,7 +76,7 @@ class IncomingSnapshot:
         self._hash: Final = xxhash.xxh3_128()
         self._rows = 0
 
-    def is_of(self, node: NodeId, message: Message) -> bool:
+    def matches(self, node: NodeId, message: Message) -> bool:
         """Whether a snapshot part that ``node`` sent with the consensus header ``message`` belongs to this
         snapshot, rather than to another transfer."""
         return (
@@ -94,13 +94,13 @@ class IncomingSnapshot:
     def add(self, number: int, part: bytes, now_ms: int) -> bool:
         """Queues a received part of the snapshot until :meth:`store` writes it. ``number`` is the part's
         position in the snapshot. Returns False, and ignores the part, if it is not the next one in order."""
-        if number != self.expected + len(self._pending) or self.is_complete:
+        if number != self.next_part + len(self._pending) or self.is_complete:
             return False
         if len(self._pending) >= PENDING_PARTS_MAX or self._pending_bytes > PENDING_BYTES_MAX:
             raise ProtocolError(f"too many unacknowledged parts of a snapshot of group {self.group}")
         self._pending.append(part)
         self._pending_bytes += len(part)
-        self.heard_ms = now_ms
+        self.last_part_ms = now_ms
         return True
 
     def store(self, batch: Batch) -> int:
@@ -122,7 +122,7 @@ class IncomingSnapshot:
             self.is_complete = True
         else:
             raise ProtocolError("a second head of a snapshot")
-        self.expected += 1
+        self.next_part += 1
         return len(part)
 
     def delete(self, batch: Batch) -> None:
@@ -177,7 +177,7 @@ class SnapshotReceiver:
         deleted."""
         return not (self._receiving or self._abandoned)
 
-    def of_voters(self) -> list[GroupId]:
+    def receiving_voter_groups(self) -> list[GroupId]:
         """Returns the groups whose replica on this node is a voter and is receiving a snapshot."""
         return sorted(group for group in self._receiving if self._groups[group].replica.is_voter)
 
@@ -199,14 +199,14 @@ class SnapshotReceiver:
         snapshot = self._receiving.get(group)
         if snapshot is None:
             return []
-        return [{"from": snapshot.node, "index": snapshot.index, "parts": snapshot.expected}]
+        return [{"from": snapshot.node, "index": snapshot.index, "parts": snapshot.next_part}]
 
-    def opened(self, stored: StoredReplica) -> None:
+    def on_replica_opened(self, stored: StoredReplica) -> None:
         """Notes the highest epoch (generation number of stored rows) that a newly created or loaded replica
         has used, so that its next snapshot gets an unused epoch."""
         self._epochs[stored.identity.group] = max(stored.epoch, stored.epoch_used)
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Forgets the incoming snapshots of a destroyed replica. Their rows are deleted with the replica."""
         self._epochs.pop(group, None)
         self._receiving.pop(group, None)
@@ -214,7 +214,7 @@ class SnapshotReceiver:
         self._abandoned = [entry for entry in self._abandoned if entry.group != group]
         self._unsynced = [entry for entry in self._unsynced if entry.snapshot.group != group]
 
-    def clean(self, replicas: list[StoredReplica]) -> None:
+    def delete_leftover_rows(self, replicas: list[StoredReplica]) -> None:
         """Deletes the rows of snapshots that were received but not installed before a restart. Call it at
         startup."""
         batch = self._writer.batch()
@@ -231,13 +231,13 @@ class SnapshotReceiver:
         if message.term < driver.replica.term or driver.is_halted:
             return
         snapshot = self._receiving.get(group)
-        if snapshot is not None and snapshot.is_of(node, message):
+        if snapshot is not None and snapshot.matches(node, message):
             if not snapshot.add(number, part, now_ms):
-                self._reply(message, node, group, Taken.GOING_ON, snapshot.expected)
+                self._reply(message, node, group, ReplyStatus.IN_PROGRESS, snapshot.next_part)
         elif message.index <= driver.replica.commit:
-            self._reply(message, node, group, Taken.INSTALLED)
+            self._reply(message, node, group, ReplyStatus.INSTALLED)
         elif number:
-            self._reply(message, node, group, Taken.UNKNOWN)
+            self._reply(message, node, group, ReplyStatus.UNKNOWN)
         elif snapshot is None or snapshot.sender_term <= message.term:
             self._begin(now_ms, node, driver, message, part)
 
@@ -252,29 +252,31 @@ class SnapshotReceiver:
                 " run one release on all nodes"
             )
             self._log_warning(f"refused a snapshot of group {group}: {text}")
-            self._reply(message, node, group, Taken.REFUSED, text=text)
+            self._reply(message, node, group, ReplyStatus.REFUSED, text=text)
         elif message.receiver not in members_of(membership):
             text = f"replica {message.receiver} is no member of the group in this snapshot"
-            self._reply(message, node, group, Taken.REFUSED, text=text)
+            self._reply(message, node, group, ReplyStatus.REFUSED, text=text)
         elif len(self._receiving) >= self._settings.snapshots_received_max:
-            self._reply(message, node, group, Taken.BUSY)
+            self._reply(message, node, group, ReplyStatus.BUSY)
         else:
             self._epochs[group] += 1
             self._receiving[group] = IncomingSnapshot(
                 group, node, message, membership, epoch=self._epochs[group], now_ms=now_ms
             )
-            self._reply(message, node, group, Taken.GOING_ON, 1)
+            self._reply(message, node, group, ReplyStatus.IN_PROGRESS, 1)
 
     def _reply(
-        self, message: Message, node: NodeId, group: GroupId, taken: int, number: int = 0, text: str = ""
+        self, message: Message, node: NodeId, group: GroupId, status: int, number: int = 0, text: str = ""
     ) -> None:
         reply = Reply(
-            group, replica=message.receiver, transfer=message.context, taken=taken, number=number, text=text
+            group, replica=message.receiver, transfer=message.context, taken=status, number=number, text=text
         )
         self._send(node, Priority.LOG, encode_reply(reply))
 
-    def _report(self, snapshot: IncomingSnapshot, taken: int, number: int = 0, text: str = "") -> None:
-        reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, taken, number, text=text)
+    def _report_to_sender(
+        self, snapshot: IncomingSnapshot, status: int, number: int = 0, text: str = ""
+    ) -> None:
+        reply = Reply(snapshot.group, snapshot.replica, snapshot.transfer, status, number, text=text)
         self._send(snapshot.node, Priority.LOG, encode_reply(reply))
 
     def abandon(self, group: GroupId) -> None:
@@ -286,10 +288,10 @@ class SnapshotReceiver:
     def tick(self, now_ms: int) -> None:
         """Abandons the snapshots whose sender has sent no part for too long."""
         for group, snapshot in list(self._receiving.items()):
-            if now_ms - snapshot.heard_ms > 2 * self._settings.snapshot_silence_ms:
+            if now_ms - snapshot.last_part_ms > 2 * self._settings.snapshot_silence_ms:
                 self.abandon(group)
 
-    def round(self, now_ms: int) -> None:
+    def run_round(self, now_ms: int) -> None:
         """Stores one part of a snapshot or installs one snapshot, and deletes the rows of abandoned
         snapshots."""
         if self._receiving:
@@ -301,7 +303,7 @@ class SnapshotReceiver:
             self._abandoned.clear()
             self._writer.write(batch, [])
         if self._unwritten and not self._writer.is_stalled:
-            self.take_over()
+            self.reopen_installed()
 
     def _advance(self, now_ms: int) -> None:
         """Writes one received part of a snapshot to the store if the rate limit allows, or installs one
@@ -309,19 +311,19 @@ class SnapshotReceiver:
         is_due = not self._pace.wait_ms(now_ms)
         for group, snapshot in list(self._receiving.items()):
             if snapshot.index <= self._groups[group].replica.commit:
-                self._report(snapshot, Taken.INSTALLED)
+                self._report_to_sender(snapshot, ReplyStatus.INSTALLED)
                 self.abandon(group)
             elif snapshot.has_parts and is_due:
                 self._receiving[group] = self._receiving.pop(group)
                 batch = self._writer.batch()
                 try:
-                    self._pace.took(now_ms, snapshot.store(batch))
+                    self._pace.charge(now_ms, snapshot.store(batch))
                 except ProtocolError as error:
-                    self._report(snapshot, Taken.REFUSED, text=str(error))
+                    self._report_to_sender(snapshot, ReplyStatus.REFUSED, text=str(error))
                     self.abandon(group)
                     return
                 self._writer.write(batch, [])
-                self._report(snapshot, Taken.GOING_ON, snapshot.expected)
+                self._report_to_sender(snapshot, ReplyStatus.IN_PROGRESS, snapshot.next_part)
                 break
             elif snapshot.is_complete:
                 self._install(snapshot)
@@ -339,7 +341,7 @@ class SnapshotReceiver:
             return
         replica = previous.replica
         log = self._store.log(group)
-        keep = log.first_index() - 1 <= index <= log.last_index() and log.term(index) == term
+        keep_log = log.first_index() - 1 <= index <= log.last_index() and log.term(index) == term
         stored = StoredReplica(
             identity=ReplicaIdentity(group, replica.id),
             membership=snapshot.membership,
@@ -352,14 +354,14 @@ class SnapshotReceiver:
         for epoch in range(previous.epoch, snapshot.epoch):  # Includes abandoned snapshots' epochs.
             batch.drop_state(group, epoch)
         batch.switch(stored)
-        batch.cut_log(group, index, term, keep=keep)
+        batch.cut_log(group, index, term, keep=keep_log)
         previous.halt()
         round_number = self._writer.next_round
         # The writer requests a sync only for a write that a group waits for.
         self._writer.write(batch, [SyncWait(previous, (), Term(0), Index(0))])
         self._unwritten[group] = _Installation(round_number, snapshot, stored, previous)
 
-    def take_over(self) -> None:
+    def reopen_installed(self) -> None:
         """Reopens each replica whose snapshot has now been installed in the store. Call it before anything
         else uses these replicas."""
         for group, installation in list(self._unwritten.items()) if self._unwritten else ():
@@ -368,7 +370,7 @@ class SnapshotReceiver:
                 self._reopen(installation.stored, installation.previous)
                 self._unsynced.append(installation)
 
-    def synced(self) -> None:
+    def on_synced(self) -> None:
         """Tells the sender of each installed snapshot that the snapshot is now durable. Call it after each
         sync of the store."""
         if not self._unsynced:
@@ -377,7 +379,7 @@ class SnapshotReceiver:
         for installation in self._unsynced:
             if installation.round_number <= self._writer.synced_round:
                 stored, snapshot = installation.stored, installation.snapshot
-                self._groups[snapshot.group].replica.synced(stored.hard_state.term, stored.applied)
+                self._groups[snapshot.group].replica.on_synced(stored.hard_state.term, stored.applied)
                 self.installed += 1
-                self._report(snapshot, Taken.INSTALLED)
+                self._report_to_sender(snapshot, ReplyStatus.INSTALLED)
         self._unsynced = waiting

@@ -29,7 +29,7 @@ from quorate.shards.engine.copying.pace import Pace
 from quorate.shards.engine.snapshots.wire import (
     Part,
     Reply,
-    Taken,
+    ReplyStatus,
     encode_end,
     encode_head,
     encode_rows,
@@ -73,27 +73,27 @@ class OutgoingSnapshot:
         self._sender: Final = sender
         self._term: Final = entry[0]
         self._head: bytes | None = encode_head(membership)
-        self._walk: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
+        self._row_iterator: Iterator[tuple[bytes, bytes]] | None = view.scan(b"", None)
         self._hash: Final = xxhash.xxh3_128()
         self._rows = 0
-        self._next = 0
+        self._next_part = 0
         self._window: deque[tuple[int, bytes]] = deque()
         """Parts that were sent and not acknowledged, with their numbers."""
         self._window_bytes = 0
 
     def may_send(self, window_bytes: int) -> bool:
         """Whether there is another part, and fewer than ``window_bytes`` are unacknowledged."""
-        return self._walk is not None and self._window_bytes < window_bytes
+        return self._row_iterator is not None and self._window_bytes < window_bytes
 
     def send(self, term: Term, part_bytes: int, outbox: Outbox) -> int:
         """Sends the next part of the snapshot, and returns the part's size, which exceeds ``part_bytes`` by
         at most one row. ``term`` is the sending leader's current term."""
-        part = self._make(part_bytes)
-        self._window.append((self._next, part))
+        part = self._encode_next_part(part_bytes)
+        self._window.append((self._next_part, part))
         self._window_bytes += len(part)
         self.sent_bytes += len(part)
-        self._send(term, self._next, part, outbox)
-        self._next += 1
+        self._send(term, self._next_part, part, outbox)
+        self._next_part += 1
         return len(part)
 
     def send_again(self, term: Term, outbox: Outbox) -> None:
@@ -102,7 +102,7 @@ class OutgoingSnapshot:
         for number, part in self._window:
             self._send(term, number, part, outbox)
 
-    def acknowledged(self, number: int, now_ms: int) -> None:
+    def on_acknowledged(self, number: int, now_ms: int) -> None:
         """Notes that the receiver has stored all parts of the snapshot before the part with the serial number
         ``number``, and frees the copies that were kept for resending."""
         window = self._window
@@ -123,13 +123,13 @@ class OutgoingSnapshot:
         )
         outbox.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
 
-    def _make(self, part_bytes: int) -> bytes:
+    def _encode_next_part(self, part_bytes: int) -> bytes:
         if self._head is not None:
             head, self._head = self._head, None
             return head
-        body, rows = encode_rows(self._walk or (), part_bytes)
+        body, rows = encode_rows(self._row_iterator or (), part_bytes)
         if not rows:
-            self._walk = None  # Frees the cursor.
+            self._row_iterator = None  # Frees the cursor.
             return encode_end(self._rows, self._hash.digest())
         self._hash.update(body)
         self._rows += rows
@@ -141,7 +141,7 @@ class SnapshotSender:
 
     def __init__(self, context: NodeContext, store: StoredGroups, outgoing_copies: OutgoingCopies) -> None:
         self._groups: Final = context.groups
-        self._working: Final = context.working_peers
+        self._working_peers: Final = context.working_peers
         self._outbox: Final = context.outbox
         self._settings: Final = context.settings
         self._store: Final = store
@@ -156,7 +156,7 @@ class SnapshotSender:
         self._copy_of: dict[_Key, OutgoingCopy] = {}
         """For each follower that needs a snapshot, the record of the request for room on its node. It is kept
         across retries."""
-        self._asking = 0
+        self._pending_room_requests = 0
         """The number of snapshots that are waiting for their size to be measured, or for the receiver to say
         whether it has room. They count toward the limit on transfers."""
         self._retry_ms: dict[_Key, int] = {}
@@ -173,12 +173,12 @@ class SnapshotSender:
         return not (self._wanted or self._sending)
 
     @property
-    def awaited(self) -> set[GroupId]:
+    def groups_to_flush(self) -> set[GroupId]:
         """The groups that must be flushed before a snapshot for a waiting follower can be read from the
         store."""
         return {group for group, _ in self._wanted}
 
-    def sends_to(self, node: NodeId) -> bool:
+    def is_sending_to(self, node: NodeId) -> bool:
         """Whether a snapshot is being sent to ``node``, or soon will be."""
         return node in self._wanted.values() or any(
             copy.node == node and not copy.is_refused for copy in self._copy_of.values()
@@ -189,11 +189,11 @@ class SnapshotSender:
         the reason of each follower that has refused one."""
         transfers: list[Transfer] = [
             {"to": snapshot.node, "index": snapshot.index, "bytes": snapshot.sent_bytes}
-            for (of_group, _), snapshot in self._sending.items()
-            if of_group == group
+            for (key_group, _), snapshot in self._sending.items()
+            if key_group == group
         ]
         transfers.extend(
-            {"refused": why} for (of_group, _), why in self._refused.items() if of_group == group
+            {"refused": reason} for (key_group, _), reason in self._refused.items() if key_group == group
         )
         return transfers
 
@@ -205,61 +205,69 @@ class SnapshotSender:
             for group, driver in self._groups.awake.items()
             for member in driver.replica.needing_snapshot
         ]
-        if self._copy_of or self._asking:
-            self._follow_copies(now_ms)
+        if self._copy_of or self._pending_room_requests:
+            self._update_copies(now_ms)
         for _, group, member in sorted(followers):
-            self._want(now_ms, group, member, self._groups.all[group].leadership.nodes.get(member))
-        for key, sending in list(self._sending.items()):
+            self._schedule_snapshot(
+                now_ms, group, member, self._groups.all[group].leadership.nodes.get(member)
+            )
+        for key, snapshot in list(self._sending.items()):
             if not self._groups.all[key[0]].replica.awaits_snapshot(key[1]):
                 del self._sending[key]  # The follower has caught up, or this node no longer leads the group.
-            elif now_ms - sending.progress_ms > self._settings.snapshot_silence_ms:
+            elif now_ms - snapshot.progress_ms > self._settings.snapshot_silence_ms:
                 self._fail(now_ms, key, 0)
 
-    def _follow_copies(self, now_ms: int) -> None:
+    def _update_copies(self, now_ms: int) -> None:
         """Fails the transfers whose receiver has run out of room, and releases the room reserved for
         snapshots that no follower needs any more."""
         for key, copy in list(self._copy_of.items()):
             if copy.is_refused and key in self._sending:
                 self._fail(now_ms, key, 0)
-            sending, replica = self._sending.get(key), self._groups.all[key[0]].replica
-            copy.copied = 0 if sending is None else sending.sent_bytes
-            if sending is None and (key[1] not in replica.needing_snapshot or copy.node not in self._working):
+            snapshot, replica = self._sending.get(key), self._groups.all[key[0]].replica
+            copy.copied = 0 if snapshot is None else snapshot.sent_bytes
+            if snapshot is None and (
+                key[1] not in replica.needing_snapshot or copy.node not in self._working_peers
+            ):
                 self._end_copy(key)
-        self._asking = sum([not (one.is_granted or one.is_refused) for one in self._copy_of.values()])
+        self._pending_room_requests = sum(
+            [not (one.is_granted or one.is_refused) for one in self._copy_of.values()]
+        )
 
     def _end_copy(self, key: _Key) -> None:
         copy = self._copy_of.pop(key, None)
         if copy is not None:
             self._outgoing_copies.end(copy)
 
-    def _want(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
+    def _schedule_snapshot(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
         key = (group, member)
         copy = self._copy_of.get(key)
-        busy = len(self._wanted) + len(self._sending) + (self._asking if copy is None else 0)
-        if key in self._wanted or busy >= self._settings.snapshots_sent_max:
+        transfer_count = (
+            len(self._wanted) + len(self._sending) + (self._pending_room_requests if copy is None else 0)
+        )
+        if key in self._wanted or transfer_count >= self._settings.snapshots_sent_max:
             return
-        if node is None or not self._working.get(node) or (copy is not None and not copy.is_granted):
+        if node is None or not self._working_peers.get(node) or (copy is not None and not copy.is_granted):
             return
         if now_ms >= self._retry_ms.get(key, now_ms):
             self._wanted[key] = node
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Forgets the outgoing snapshots of a group whose replica on this node was destroyed."""
         for key in [key for key in self._copy_of if key[0] == group]:
             self._end_copy(key)
-        for known in (self._wanted, self._sending, self._retry_ms, self._refused):
-            for key in [key for key in known if key[0] == group]:
-                del known[key]
+        for table in (self._wanted, self._sending, self._retry_ms, self._refused):
+            for key in [key for key in table if key[0] == group]:
+                del table[key]
 
-    def peer_up(self, now_ms: int, node: NodeId, boot_id: bytes) -> None:
+    def on_peer_up(self, now_ms: int, node: NodeId, boot_id: bytes) -> None:
         """Continues the transfers to a peer that is connected again. If the peer has restarted, it has
         forgotten them, and they fail."""
-        for key, sending in list(self._sending.items()):
+        for key, snapshot in list(self._sending.items()):
             driver = self._groups.all[key[0]]
-            if sending.node == node and sending.boot_id != boot_id:
+            if snapshot.node == node and snapshot.boot_id != boot_id:
                 self._fail(now_ms, key, 0)
-            elif sending.node == node and driver.leads:
-                sending.send_again(driver.replica.term, self._outbox)
+            elif snapshot.node == node and driver.leads:
+                snapshot.send_again(driver.replica.term, self._outbox)
 
     def wake_in_ms(self, now_ms: int) -> int:
         """Returns the milliseconds until the outgoing snapshots next need a round of the engine, if no reply
@@ -270,25 +278,25 @@ class SnapshotSender:
             return self._pace.wait_ms(now_ms)
         return self._settings.snapshot_silence_ms
 
-    def round(self, now_ms: int) -> None:
+    def run_round(self, now_ms: int) -> None:
         """Starts the snapshots that followers are waiting for, and sends at most one part of one snapshot."""
         if self._wanted:
-            self._begin(now_ms)
+            self._start_transfers(now_ms)
         if self._sending:
             self._send_part(now_ms)
 
-    def _begin(self, now_ms: int) -> None:
+    def _start_transfers(self, now_ms: int) -> None:
         for key, node in list(self._wanted.items()):
             group, member = key
             driver = self._groups.all[group]
             if driver.applying.is_dirty:
                 continue  # The store does not have the applied state yet.
             del self._wanted[key]
-            boot_id = self._working.get(node)
+            boot_id = self._working_peers.get(node)
             if boot_id is None or member not in driver.replica.needing_snapshot:
                 continue
             if key not in self._copy_of:
-                self._copy_of[key] = self._outgoing_copies.for_snapshot(now_ms, driver, node)
+                self._copy_of[key] = self._outgoing_copies.reserve_for_snapshot(now_ms, driver, node)
             if not self._copy_of[key].is_granted:
                 continue
             index = driver.applying.applied
@@ -306,49 +314,49 @@ class SnapshotSender:
                 view=view,
                 now_ms=now_ms,
             )
-            driver.replica.snapshot_sending(member, index)
+            driver.replica.on_snapshot_started(member, index)
 
     def _send_part(self, now_ms: int) -> None:
         """Sends the next part of one snapshot, if the rate limit allows. The outgoing snapshots take
         turns."""
         settings, outbox = self._settings, self._outbox
-        for key, sending in list(self._sending.items()):
+        for key, snapshot in list(self._sending.items()):
             driver = self._groups.all[key[0]]
             if not driver.leads:
                 del self._sending[key]
-            elif not self._pace.wait_ms(now_ms) and self._may_send(sending):
-                self._pace.took(
-                    now_ms, sending.send(driver.replica.term, settings.snapshot_part_bytes, outbox)
+            elif not self._pace.wait_ms(now_ms) and self._may_send(snapshot):
+                self._pace.charge(
+                    now_ms, snapshot.send(driver.replica.term, settings.snapshot_part_bytes, outbox)
                 )
                 self._sending[key] = self._sending.pop(key)
                 break
 
-    def _may_send(self, sending: OutgoingSnapshot) -> bool:
+    def _may_send(self, snapshot: OutgoingSnapshot) -> bool:
         """Whether a snapshot has another part that may be sent now: the receiver must be connected, and the
         unacknowledged bytes must be below their limit."""
         window_bytes = self._settings.snapshot_window_bytes
-        return self._working.get(sending.node) is not None and sending.may_send(window_bytes)
+        return self._working_peers.get(snapshot.node) is not None and snapshot.may_send(window_bytes)
 
     def on_reply(self, now_ms: int, node: NodeId, reply: Reply) -> None:
         """Handles a reply from the receiver of a snapshot. The reply acknowledges parts, reports that the
         snapshot is installed, or rejects the transfer, which is then tried again later."""
         key = (reply.group, reply.replica)
-        sending = self._sending.get(key)
-        if sending is None or sending.transfer != reply.transfer or sending.node != node:
+        snapshot = self._sending.get(key)
+        if snapshot is None or snapshot.transfer != reply.transfer or snapshot.node != node:
             return
         settings = self._settings
-        if reply.taken == Taken.GOING_ON:
-            sending.acknowledged(reply.number, now_ms)
-        elif reply.taken == Taken.INSTALLED:
+        if reply.taken == ReplyStatus.IN_PROGRESS:
+            snapshot.on_acknowledged(reply.number, now_ms)
+        elif reply.taken == ReplyStatus.INSTALLED:
             del self._sending[key]
             self._retry_ms.pop(key, None)
             self._refused.pop(key, None)
             self._end_copy(key)
             self.sent += 1
             driver = self._groups.all[reply.group]
-            driver.replica.snapshot_installed(reply.replica, sending.index)
+            driver.replica.on_snapshot_installed(reply.replica, snapshot.index)
             self._groups.touch(driver)
-        elif reply.taken == Taken.REFUSED:
+        elif reply.taken == ReplyStatus.REFUSED:
             self._refused[key] = reply.text
             self._outbox.log_warning(f"node {node} refused a snapshot of group {reply.group}: {reply.text}")
             self._fail(now_ms, key, settings.snapshot_silence_ms)
@@ -358,4 +366,4 @@ class SnapshotSender:
     def _fail(self, now_ms: int, key: _Key, wait_ms: int) -> None:
         del self._sending[key]
         self._retry_ms[key] = now_ms + wait_ms
-        self._groups.all[key[0]].replica.snapshot_failed(key[1])
+        self._groups.all[key[0]].replica.on_snapshot_failed(key[1])

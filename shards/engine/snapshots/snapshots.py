@@ -16,7 +16,7 @@ from quorate.shards.engine.snapshots.sending import SnapshotSender
 from quorate.shards.replica.interfaces.store import Store
 from quorate.shards.storage.store.store_writer import StoreWriter
 
-_NONE: Final[Set[GroupId]] = frozenset()
+_NO_GROUPS: Final[Set[GroupId]] = frozenset()
 
 
 class Snapshots:
@@ -41,23 +41,23 @@ class Snapshots:
             and self.outgoing_copies.is_idle
         )
 
-    def awaited(self) -> Set[GroupId]:
+    def groups_to_flush(self) -> Set[GroupId]:
         """Returns the groups that must be flushed now, because an outgoing snapshot or a backup is waiting to
         read their state from the store."""
         if self.is_idle:
-            return _NONE
-        return self.sender.awaited | self.backups.awaited
+            return _NO_GROUPS
+        return self.sender.groups_to_flush | self.backups.groups_to_flush
 
     def describe(self, group: GroupId) -> list[Transfer]:
         """Returns entries for the node's status: the group's outgoing and incoming snapshots, and the reason
         of each follower that has refused one."""
         return [*self.sender.describe(group), *self.receiver.describe(group)]
 
-    def closed(self, group: GroupId) -> None:
+    def on_replica_closed(self, group: GroupId) -> None:
         """Ends all snapshot and backup transfers of a group whose replica on this node was destroyed."""
-        self.sender.closed(group)
-        self.receiver.closed(group)
-        self.backups.closed(group)
+        self.sender.on_replica_closed(group)
+        self.receiver.on_replica_closed(group)
+        self.backups.on_replica_closed(group)
 
     def tick(self, now_ms: int) -> None:
         """Finds followers that need a snapshot, and gives up transfers that make no progress."""
@@ -75,10 +75,10 @@ class Snapshots:
             transfers_ms = min(transfers_ms, self.outgoing_copies.wake_in_ms(now_ms))
         return min(transfers_ms, self.backups.wake_in_ms(now_ms))
 
-    def round(self, now_ms: int) -> None:
+    def run_round(self, now_ms: int) -> None:
         """Does at most one step of each kind of work: measuring a group's size, sending a snapshot, receiving
         a snapshot, and making a backup. Call it only while the store accepts writes."""
         self.outgoing_copies.round(now_ms)
-        self.sender.round(now_ms)
-        self.receiver.round(now_ms)
+        self.sender.run_round(now_ms)
+        self.receiver.run_round(now_ms)
         self.backups.round(now_ms)

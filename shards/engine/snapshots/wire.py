@@ -22,7 +22,13 @@ from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
 from quorate.raftgroup.types import Membership, Message, MessageKind, ReplicaId
-from quorate.shards.replica.messages.wire import RAFT_BYTES, SectionKind, decode_raft, encode_raft, section
+from quorate.shards.replica.messages.wire import (
+    RAFT_BYTES,
+    SectionKind,
+    decode_raft,
+    encode_raft,
+    encode_section,
+)
 
 SNAPSHOT_VERSION: Final = 2
 """The version of the format of a snapshot's rows. Raise it when an older node could not use them."""
@@ -36,11 +42,11 @@ class Part:
     END: Final = 2
 
 
-class Taken:
+class ReplyStatus:
     """The status codes in the reply to a snapshot's part. They are sent between nodes, so never renumber
     them."""
 
-    GOING_ON: Final = 0
+    IN_PROGRESS: Final = 0
     """The transfer continues. The reply's ``number`` is the next expected part; all parts before it are
     stored."""
     INSTALLED: Final = 1
@@ -101,9 +107,9 @@ def encode_rows(rows: Iterable[tuple[bytes, bytes]], size: int) -> tuple[bytes, 
     """Encodes (key, value) pairs from ``rows`` until the output has at least ``size`` bytes, or no pair is
     left. Returns the output, and how many rows it contains."""
     pieces: list[bytes] = []
-    sizes = _ROW.pack
+    pack_lengths = _ROW.pack
     for key, value in rows:
-        pieces.append(sizes(len(key), len(value)))
+        pieces.append(pack_lengths(len(key), len(value)))
         pieces.append(key)
         pieces.append(value)
         size -= 8 + len(key) + len(value)
@@ -132,21 +138,21 @@ def decode_head(part: bytes) -> Head:
 
 def decode_rows(part: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yields the key and value of each row in a snapshot's ROWS part. Raises :class:`ProtocolError`."""
-    at, end = 1, len(part)
-    while at < end:
-        if at + 8 > end:
+    offset, end = 1, len(part)
+    while offset < end:
+        if offset + 8 > end:
             raise ProtocolError("a snapshot's row is cut off")
-        middle = at + 8 + _size(part, at)
-        stop = middle + _size(part, at + 4)
-        at += 8
-        if stop > end:
+        key_end = offset + 8 + _read_length(part, offset)
+        value_end = key_end + _read_length(part, offset + 4)
+        offset += 8
+        if value_end > end:
             raise ProtocolError("a snapshot's row runs beyond its part")
-        yield part[at:middle], part[middle:stop]
-        at = stop
+        yield part[offset:key_end], part[key_end:value_end]
+        offset = value_end
 
 
-def _size(part: bytes, at: int) -> int:
-    return part[at] << 24 | part[at + 1] << 16 | part[at + 2] << 8 | part[at + 3]
+def _read_length(part: bytes, offset: int) -> int:
+    return part[offset] << 24 | part[offset + 1] << 16 | part[offset + 2] << 8 | part[offset + 3]
 
 
 def decode_end(part: bytes) -> End:
@@ -162,7 +168,7 @@ def decode_end(part: bytes) -> End:
 def encode_snapshot(group: GroupId, message: Message, part: bytes) -> bytes:
     """Encodes the section that carries one ``part`` of a group's snapshot to a follower. ``message`` is the
     consensus header, which identifies the snapshot and the part's position in it."""
-    return section(SectionKind.SNAPSHOT, encode_raft(group, message)[-RAFT_BYTES:] + part)
+    return encode_section(SectionKind.SNAPSHOT, encode_raft(group, message)[-RAFT_BYTES:] + part)
 
 
 def decode_snapshot(payload: bytes) -> tuple[GroupId, Message, bytes]:
@@ -178,21 +184,21 @@ def decode_snapshot(payload: bytes) -> tuple[GroupId, Message, bytes]:
 def encode_reply(reply: Reply) -> bytes:
     """Encodes the section in which the receiver of a snapshot replies to the sender."""
     *numbers, text = reply
-    return section(SectionKind.SNAPSHOT_REPLY, _REPLY.pack(*numbers) + text.encode())
+    return encode_section(SectionKind.SNAPSHOT_REPLY, _REPLY.pack(*numbers) + text.encode())
 
 
 def decode_reply(payload: bytes) -> Reply:
     """Decodes the section in which the receiver of a snapshot replies to the sender. Raises
     :class:`ProtocolError` or ``UnicodeDecodeError``."""
     try:
-        group, replica, transfer, taken, number = _REPLY.unpack_from(payload)
+        group, replica, transfer, status, number = _REPLY.unpack_from(payload)
     except struct.error:
         raise ProtocolError("a reply to a snapshot is cut off") from None
     return Reply(
         group=GroupId(group),
         replica=ReplicaId(replica),
         transfer=transfer,
-        taken=taken,
+        taken=status,
         number=number,
         text=payload[_REPLY.size :].decode(),
     )

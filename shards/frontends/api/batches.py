@@ -28,27 +28,27 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import Overloaded, Unavailable
-from quorate.shards.frontends.api.errors import EXPECTED, cancelled, described
-from quorate.shards.frontends.api.invoking import Invoker, single
+from quorate.shards.frontends.api.errors import EXPECTED_ERRORS, cancelled, describe_error
+from quorate.shards.frontends.api.invoking import Invoker, unary_invoker_of
 from quorate.shards.frontends.api.messages import class_of
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
-from quorate.shards.frontends.grpc.rereading import Rereading
+from quorate.shards.frontends.grpc.rereading import ReadRepeater
 
 BYTES_MAX: Final = 64 << 20
 CALL_BYTES: Final = 2048
 """The overhead that is counted for each call in progress, on top of its request's size. All calls of a stream
 may total ``BYTES_MAX``."""
-IDLE_MAX: Final = 1024
+IDLE_WORKERS_MAX: Final = 1024
 SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
 DRAIN_S: Final = 2.0
 """The seconds that calls in flight get to finish when the node stops."""
-LOOK_S: Final = 0.01
+POLL_S: Final = 0.01
 """The seconds between checks for unfinished calls while a session leaves this node. Polling is used because
 an event would add work to every call."""
 STOPPING: Final = "the node is about to stop"
-_REPEAT: Final = described(Unavailable(STOPPING))
+_REPEAT: Final = describe_error(Unavailable(STOPPING))
 Request: Final = class_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
 _Result = tuple[int, bytes, dict[str, Any] | None]
@@ -73,16 +73,16 @@ class Batch:
         self._exchange: Final = exchange
         self._calls: Final[dict[int, _Call]] = {}
         self._bytes = 0
-        self._unbegun: Final[deque[_Call]] = deque()
-        self._idle: Final = trio.lowlevel.ParkingLot()
-        self._reads: Final = Rereading(lambda: exchange.unsent_bytes, exchange.drained)
+        self._queued: Final[deque[_Call]] = deque()
+        self._idle_workers: Final = trio.lowlevel.ParkingLot()
+        self._reads: Final = ReadRepeater(lambda: exchange.unsent_bytes, exchange.wait_drained)
         self._response, self._response_bytes = _Response(), 0
-        self._written: list[_Result] = []
+        self._write_results: list[_Result] = []
         """The results of finished writes that are waiting to be sorted by call id and sent."""
         self._sender: Final = trio.lowlevel.ParkingLot()
         self._has_ended = self._is_leaving = self._has_had_calls = self._must_leave = False
         self.bound_waits = 0
-        self._limit: Final = trio.CancelScope()
+        self._drain_scope: Final = trio.CancelScope()
 
     def leave_after_waits(self) -> None:
         """Tells the program to move to another node as soon as this stream has no bound wait (a waiting call
@@ -96,19 +96,19 @@ class Batch:
         """Prepares for the session's move to another node: withdraws the waiting calls, and starts no new
         calls."""
         self._is_leaving = True
-        self._limit.relative_deadline = DRAIN_S
+        self._drain_scope.relative_deadline = DRAIN_S
         for call in self._calls.values():
-            if (call.invoker.is_idle_wait or call.is_held_back) and not call.is_given_up:
+            if (call.invoker.is_movable_wait or call.is_held_back) and not call.is_given_up:
                 call.is_moved = True
-                self._give_up(call)
+                self._cancel_call(call)
 
-    async def serve(self, first: Any) -> None:
+    async def serve(self, first_request: Any) -> None:
         """Serves the stream until the program has stopped sending and all its calls have ended."""
-        with self._limit:
+        with self._drain_scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._receive, first, nursery)
-                while self._calls or self._written or self._response_bytes or not self._has_ended:
-                    if not self._written and not self._response_bytes:
+                nursery.start_soon(self._receive, first_request, nursery)
+                while self._calls or self._write_results or self._response_bytes or not self._has_ended:
+                    if not self._write_results and not self._response_bytes:
                         await self._sender.park()
                     await self._answer_writes()
                     self._send()
@@ -117,8 +117,8 @@ class Batch:
             # Wait for withdrawals in flight. After the takeover they would be fenced off, and an element that
             # the withdrawn call had taken would be lost.
             while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
-                await trio.sleep(LOOK_S)
-        if self._limit.cancelled_caught:
+                await trio.sleep(POLL_S)
+        if self._drain_scope.cancelled_caught:
             raise Unavailable(STOPPING)
 
     async def _answer_writes(self) -> None:
@@ -127,15 +127,15 @@ class Batch:
         trio runs the tasks that it wakes together in any order. One scheduler pass later, all these tasks
         have stored their results. A result stored during that later pass may still be ahead of missing
         earlier results, so it waits for the next call of this method."""
-        ripe, self._written = self._written, []
-        if ripe and self._calls:
+        ready_results, self._write_results = self._write_results, []
+        if ready_results and self._calls:
             await trio.lowlevel.checkpoint()
-        bound = min(map(_id_of, self._written), default=math.inf)
-        for result in sorted(ripe, key=_id_of):
-            if _id_of(result) < bound:
+        first_late_id = min(map(_id_of, self._write_results), default=math.inf)
+        for result in sorted(ready_results, key=_id_of):
+            if _id_of(result) < first_late_id:
                 self._answer(*result)
             else:
-                self._written.append(result)
+                self._write_results.append(result)
 
     async def _receive(self, request: Any, nursery: trio.Nursery) -> None:
         while True:
@@ -143,13 +143,13 @@ class Batch:
                 if start:
                     await trio.lowlevel.checkpoint()
                 if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
-                    await self._exchange.drained()
-                before, self._has_had_calls = len(self._unbegun), True
+                    await self._exchange.wait_drained()
+                queued_before, self._has_had_calls = len(self._queued), True
                 for call in request.calls[start : start + SLICE_CALLS]:
-                    self._take(call.id, call.method, call.request)
-                added = len(self._unbegun) - before
-                for _ in range(added - len(self._idle.unpark(count=added))):
-                    nursery.start_soon(self._work)
+                    self._accept_call(call.id, call.method, call.request)
+                added = len(self._queued) - queued_before
+                for _ in range(added - len(self._idle_workers.unpark(count=added))):
+                    nursery.start_soon(self._run_worker)
             if (data := await self._exchange.receive()) is None:
                 break
             request = Request.FromString(data)
@@ -160,12 +160,12 @@ class Batch:
             self.leave()
         self._sender.unpark()
 
-    def _take(self, id: int, path: str, request: bytes) -> None:
+    def _accept_call(self, id: int, path: str, request: bytes) -> None:
         call = self._calls.get(id)
         if not path:
             if call is not None:
                 call.is_moved = False
-                self._give_up(call)
+                self._cancel_call(call)
             return
         if call is not None:
             raise ValueError(f"a call with the id {id} is still in progress; give each call its own")
@@ -173,34 +173,34 @@ class Batch:
             self._answer(id, b"", _REPEAT)
             return
         try:
-            invoker = single(path)
-            if self._bytes >= invoker.room(BYTES_MAX):
+            invoker = unary_invoker_of(path)
+            if self._bytes >= invoker.adjust_limit(BYTES_MAX):
                 raise Overloaded(f"{len(self._calls)} calls are in progress on this stream; wait for some")
         except (ValueError, Overloaded) as error:
-            self._answer(id, b"", described(error))
+            self._answer(id, b"", describe_error(error))
             return
         call = self._calls[id] = _Call(id, invoker, request)
         self._bytes += len(request) + CALL_BYTES
-        self._unbegun.append(call)
+        self._queued.append(call)
         if invoker.is_bound_wait:
             call.is_held_back = self._must_leave and invoker.is_message
             self.bound_waits += not call.is_held_back
 
     @staticmethod
-    def _give_up(call: _Call) -> None:
+    def _cancel_call(call: _Call) -> None:
         call.is_given_up = True
         if call.scope is not None:
             call.scope.cancel()
 
-    async def _work(self) -> None:
-        calls = self._unbegun
+    async def _run_worker(self) -> None:
+        calls = self._queued
         while True:
             with trio.CancelScope() as scope:
                 while True:
                     while not calls:
-                        if len(self._idle) >= IDLE_MAX:
+                        if len(self._idle_workers) >= IDLE_WORKERS_MAX:
                             return
-                        await self._idle.park()
+                        await self._idle_workers.park()
                     call = calls.popleft()
                     if call.is_given_up:
                         self._finish(call, b"", _REPEAT if call.is_moved else cancelled(is_undone=True))
@@ -208,13 +208,13 @@ class Batch:
                     call.scope, run = scope, partial(self._run, call)
                     try:
                         self._finish(call, await (self._reads.answer(run) if call.invoker.is_read else run()))
-                    except EXPECTED as error:
-                        self._finish(call, b"", described(error))
+                    except EXPECTED_ERRORS as error:
+                        self._finish(call, b"", describe_error(error))
                     if call.is_given_up:  # The call finished first, but a cancelled scope cannot be reused.
                         break
             if scope.cancelled_caught:
-                is_undone = call.invoker.is_undone or call.is_held_back
-                error_of_call = cancelled(is_undone=is_undone, outage=self._session.outage())
+                is_undone = call.invoker.is_undone_on_cancel or call.is_held_back
+                error_of_call = cancelled(is_undone=is_undone, outage=self._session.describe_outage())
                 self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 
     def _run(self, call: _Call) -> Awaitable[bytes]:
@@ -229,9 +229,9 @@ class Batch:
         if call.invoker.is_read:
             self._answer(call.id, response, error)
         else:
-            if not self._written:
+            if not self._write_results:
                 self._sender.unpark()
-            self._written.append((call.id, response, error))
+            self._write_results.append((call.id, response, error))
         if call.invoker.is_bound_wait and not call.is_held_back:
             self.bound_waits -= 1
             if self._must_leave:

@@ -22,7 +22,7 @@ from quorate.shards.frontends.api.messages import SCHEMA, encode
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.wire.status import Status
 
-EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
+EXPECTED_ERRORS: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
 """The exceptions that handles and message conversions may raise. Any other exception is a bug."""
 TEXT_CHARS_MAX: Final = 400
 """The maximum length of an error message. gRPC clients limit the size of the trailers that carry it."""
@@ -75,7 +75,7 @@ def cancelled(*, is_undone: bool, outage: str = "") -> dict[str, Any]:
     return {"kind": "Cancelled", "message": f"the caller gave up{outage}", "retry": retry}
 
 
-def described(error: BaseException) -> dict[str, Any]:
+def describe_error(error: BaseException) -> dict[str, Any]:
     """Converts an exception to the fields of the API's ``Error`` message."""
     text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # That advice is only for Python users.
     if isinstance(error, ClientClosed):  # The call was not sent.
@@ -91,17 +91,19 @@ def described(error: BaseException) -> dict[str, Any]:
         return {"kind": "InvalidArgument", "message": text, "retry": Retry.NEVER}
     kind = next((base.__name__ for base in type(error).__mro__ if base.__name__ in SCHEMA.errors), "")
     index = getattr(error, "index", 0) or getattr(error, "offered", 0) or getattr(error, "first", 0)
-    cause = described(error.__cause__) if kind == "NotApplied" and error.__cause__ else None
+    cause = describe_error(error.__cause__) if kind == "NotApplied" and error.__cause__ else None
     retry = Retry.AMBIGUOUS if kind == "QueueFull" and index else error.retry
     return {"kind": kind or "Failed", "message": text, "retry": retry, "index": index, "cause": cause}
 
 
 def failure_of(error: BaseException) -> Failure:
     """Converts an exception to the ``Failure`` (status, message and trailers) that ends a gRPC call."""
-    return failure(described(error), Status.UNAUTHENTICATED if isinstance(error, SessionLapsed) else 0)
+    return make_failure(
+        describe_error(error), Status.UNAUTHENTICATED if isinstance(error, SessionLapsed) else 0
+    )
 
 
-def failure(error: dict[str, Any], status: int = 0) -> Failure:
+def make_failure(error: dict[str, Any], status: int = 0) -> Failure:
     """Builds the ``Failure`` that ends a gRPC call from the fields of an ``Error`` message. If ``status`` is
     0, the error's kind determines the gRPC status."""
     kind = error["kind"]

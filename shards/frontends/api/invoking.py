@@ -13,7 +13,7 @@ from quorate.primitives.types.group.handle import Message
 from quorate.primitives.wire.transaction_records import CALLS_MAX
 from quorate.router.client.client import Client
 from quorate.router.languages.schema import Method, Service
-from quorate.shards.frontends.api.errors import described
+from quorate.shards.frontends.api.errors import describe_error
 from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, field_writer, fields_reader
 from quorate.shards.frontends.api.sessions import Session, Unsettled
 
@@ -35,82 +35,82 @@ class Invoker:
     result."""
 
     def __init__(self, service: Service, method: Method) -> None:
-        arguments = SCHEMA.messages[method.request].fields[1:]
+        read_arguments = SCHEMA.messages[method.request].fields[1:]
         result = next(iter(SCHEMA.messages[method.response].fields), None)
         self.name: Final = method.name
         self.kind: Final = method.kind
-        self.is_read: Final = any(field.name == "read" for field in arguments)
-        self.is_undone: Final = self.is_read or (
+        self.is_read: Final = any(field.name == "read" for field in read_arguments)
+        self.is_undone_on_cancel: Final = self.is_read or (
             method.kind == "taking" and method.name not in ("transact", "send", "send_any", "grant")
         )
         """Whether a cancelled call leaves no effect."""
         waits_to_take = (
-            self.kind == "taking" and self.is_undone and not self.name.startswith(("try_", "poll"))
+            self.kind == "taking" and self.is_undone_on_cancel and not self.name.startswith(("try_", "poll"))
         )
-        self.is_idle_wait: Final = waits_to_take or self.name.startswith("wait_for")
+        self.is_movable_wait: Final = waits_to_take or self.name.startswith("wait_for")
         """Whether the call may block for a long time, and can be withdrawn and repeated at another node."""
         self.is_message: Final = service.name == "Group" and self.name.startswith("send")
         self.is_bound_wait: Final = self.is_message or (service.name, self.name) == ("Round", "leave")
         """Whether the call waits for other programs after it has taken effect. Such a call cannot move to
         another node."""
-        self._is_of_holder: Final = method.name == "complete_many" or (
+        self._is_holder_call: Final = method.name == "complete_many" or (
             method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
         )
         self.parse: Final[Callable[[bytes], Any]] = class_of(method.request).FromString
-        self.arguments: Final = fields_reader(arguments)
+        self.arguments: Final = fields_reader(read_arguments)
         self._service: Final = service
-        self._target: Final = class_of(service.target).FromString
-        self._response: Final = class_of(method.response)
-        self._write: Final = None if result is None else field_writer(result)
-        self._is_bool: Final = result is not None and result.type == "bool"
-        self._holds: Final = result is not None and result.type in SERVICES
+        self._parse_target: Final = class_of(service.target).FromString
+        self._response_class: Final = class_of(method.response)
+        self._write_result: Final = None if result is None else field_writer(result)
+        self._returns_bool: Final = result is not None and result.type == "bool"
+        self._returns_grant: Final = result is not None and result.type in SERVICES
         self._has_default: Final = result is not None and (result.type, result.label) == ("value", "optional")
         self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
 
-    def room(self, limit: int) -> int:
+    def adjust_limit(self, limit: int) -> int:
         """Returns ``limit``, a limit on calls in progress, adjusted for this method. Releases, completions
         and renewals get an eighth more, because the calls that have reached the limit may be waiting for
         them."""
-        return limit + limit // 8 if self._is_of_holder else limit
+        return limit + limit // 8 if self._is_holder_call else limit
 
     def session_id(self, request: Any) -> str:
         """Returns the id of the session that a request names."""
-        return str(self._target(request.target).session)
+        return str(self._parse_target(request.target).session)
 
-    def owner(self, session: Session, request: Any) -> Any:
+    def resolve_target(self, session: Session, request: Any) -> Any:
         """Returns the handle or grant that a request addresses. Returns None for a grant that the session has
         forgotten."""
         name, target, handles = self._service.name, request.target, session.handles
-        found = handles.get((name, target))
-        if found is not None:
-            return found
+        handle = handles.get((name, target))
+        if handle is not None:
+            return handle
         if self._service.target == "HeldTarget":
-            found = session.held(self._target(target).held)
-            if found is not None and type(found).__name__ != name:
-                raise ValueError(f"this is a {type(found).__name__}: call {type(found).__name__}Service")
-            return found
-        found = self.open(session.client, request)
+            handle = session.held(self._parse_target(target).held)
+            if handle is not None and type(handle).__name__ != name:
+                raise ValueError(f"this is a {type(handle).__name__}: call {type(handle).__name__}Service")
+            return handle
+        handle = self.open(session.client, request)
         # Not cached: a lease handle remembers its release, which a later lease with the same id must not
         # inherit.
         if name == "KvLease":
-            return session.kv_leases.get(_lease_key(found), found)
+            return session.kv_leases.get(_lease_key(handle), handle)
         if len(target) <= TARGET_BYTES_MAX:
             if len(handles) >= HANDLES_MAX:
                 del handles[next(iter(handles))]
-            handles[name, target] = found
-        return found
+            handles[name, target] = handle
+        return handle
 
     def open(self, client: Client, request: Any) -> Any:
         """Creates a new handle for the target of a request."""
-        return _opener(self._service.name)(client, self._target(request.target))
+        return _make_opener(self._service.name)(client, self._parse_target(request.target))
 
     def call(self, session: Session, request: Any) -> Any:
         """Calls the Python method that the request names. Returns an awaitable, or an iterator for a listing.
         Both this call and the awaitable may raise :class:`Unsettled`."""
-        owner, arguments = self.owner(session, request), self.arguments(request)
+        owner, arguments = self.resolve_target(session, request), self.arguments(request)
         if owner is None:
-            return self._forgotten()
-        if self._holds or arguments.get("session"):
+            return self._answer_for_lost_grant()
+        if self._returns_grant or arguments.get("session"):
             session.check_may_hold()
         if self._has_default:
             arguments["default"] = ABSENT
@@ -126,17 +126,19 @@ class Invoker:
             except Unsettled as unsettled:
                 await unsettled.settled.wait()
 
-    async def _forgotten(self) -> bool:
-        if not self._is_bool:
+    async def _answer_for_lost_grant(self) -> bool:
+        if not self._returns_bool:
             raise SessionLost("the grant was released or lost")
         return False
 
-    def response(self, session: Session, result: Any, **more: Any) -> bytes:
+    def response(self, session: Session, result: Any, **extra_fields: Any) -> bytes:
         """Encodes a result as the method's response. Any grants in the result are registered with the
         session."""
-        if self._write is None:
+        if self._write_result is None:
             return b""
-        data: bytes = self._response(result=self._write(result, session), **more).SerializeToString()
+        data: bytes = self._response_class(
+            result=self._write_result(result, session), **extra_fields
+        ).SerializeToString()
         return data
 
 
@@ -148,7 +150,7 @@ def invoker_of(path: str) -> Invoker:
     return Invoker(*METHODS[path])
 
 
-def single(path: str) -> Invoker:
+def unary_invoker_of(path: str) -> Invoker:
     """Returns the invoker for a call in a batch or a transaction. Raises ValueError if the method is unknown
     or streams its responses."""
     invoker = invoker_of(path)
@@ -158,46 +160,52 @@ def single(path: str) -> Invoker:
 
 
 @cache
-def _opener(name: str) -> Callable[[Client, Any], Any]:
+def _make_opener(name: str) -> Callable[[Client, Any], Any]:
     service = SERVICES[name]
     if not service.opener:
         return lambda client, target: client
     inherited = {field.name for field in SCHEMA.messages[SERVICES[service.parent].target].fields}
     read = fields_reader([one for one in SCHEMA.messages[service.target].fields if one.name not in inherited])
 
-    def open_it(client: Client, target: Any) -> Any:
-        parent, options = _opener(service.parent)(client, target), read(target)
+    def open_handle(client: Client, target: Any) -> Any:
+        parent, options = _make_opener(service.parent)(client, target), read(target)
         if "together" in options:
             parent = parent.together(options.pop("together"), namespace=options.pop("namespace", None))
         names = options.pop("names", ())
         return getattr(parent, service.opener)(*names, **options)
 
-    return open_it
+    return open_handle
 
 
 # --- Methods whose arguments or results differ from Python's -------------------------------------------
 
-Bound = Callable[..., Awaitable[Any]]
+BoundMethod = Callable[..., Awaitable[Any]]
 
 
 async def _transact(
-    session: Session, transact: Bound, steps: list[dict[str, Any]], **options: Any
+    session: Session, transact: BoundMethod, steps: list[dict[str, Any]], **options: Any
 ) -> list[dict[str, Any]]:
     if len(steps) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(steps)} steps; at most {CALLS_MAX} are allowed")
-    invokers = [single(step["method"]) for step in steps]
+    invokers = [unary_invoker_of(step["method"]) for step in steps]
     results = await transact(
-        *(_step(session, invoker, steps[at]["request"], at) for at, invoker in enumerate(invokers)), **options
+        *(
+            _make_step(session, invoker, steps[index]["request"], index)
+            for index, invoker in enumerate(invokers)
+        ),
+        **options,
     )
     return [
-        {"error": described(one)} if isinstance(one, Exception) else {"response": by.response(session, one)}
-        for by, one in zip(invokers, results, strict=True)
+        {"error": describe_error(result)}
+        if isinstance(result, Exception)
+        else {"response": step_invoker.response(session, result)}
+        for step_invoker, result in zip(invokers, results, strict=True)
     ]
 
 
-def _step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[Any]:
+def _make_step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[Any]:
     request = invoker.parse(data)
-    owner = invoker.owner(session, request)
+    owner = invoker.resolve_target(session, request)
     if invoker.name == "complete_many":
         for number in request.tasks:  # Inside the transaction, Unsettled would count as a failed step.
             session.held(number)
@@ -211,7 +219,7 @@ def _step(session: Session, invoker: Invoker, data: bytes, index: int) -> Step[A
     return Step(owner, call, (), {})
 
 
-async def _delete(session: Session, delete: Bound, **arguments: Any) -> Any:
+async def _delete(session: Session, delete: BoundMethod, **arguments: Any) -> Any:
     """Runs a deletion with the session, rather than the current task, as its caller. A task that deletes a
     primitive thereby gives up its own grants of it. That would be wrong here, where a worker task serves
     calls from any part of the program."""
@@ -222,19 +230,19 @@ async def _delete(session: Session, delete: Bound, **arguments: Any) -> Any:
         CALLER.reset(token)
 
 
-async def _complete_many(session: Session, complete: Bound, tasks: list[int]) -> list[bool]:
-    found = [session.held(number) for number in tasks]
-    if None in found and (step := session.client.gathering.step) is not None:
-        raise step.unmet()
-    completed = iter(await complete([task for task in found if task is not None]))
-    return [task is not None and next(completed) for task in found]
+async def _complete_many(session: Session, complete: BoundMethod, tasks: list[int]) -> list[bool]:
+    grants = [session.held(number) for number in tasks]
+    if None in grants and (step := session.client.gathering.step) is not None:
+        raise step.condition_error()
+    completed = iter(await complete([task for task in grants if task is not None]))
+    return [task is not None and next(completed) for task in grants]
 
 
 def _lease_key(lease: Any) -> tuple[str, str, int]:
     return lease._ref.namespace, lease._ref.name, lease.token
 
 
-async def _grant(session: Session, grant: Bound, ttl: float | None = None) -> int:
+async def _grant(session: Session, grant: BoundMethod, ttl: float | None = None) -> int:
     if ttl is None:
         session.check_may_hold()
     lease = await grant(ttl)
@@ -249,7 +257,7 @@ async def _revoke(session: Session, revoke: Any) -> Any:
     return was_there
 
 
-_ADAPTERS: Final[dict[str, Bound]] = {
+_ADAPTERS: Final[dict[str, BoundMethod]] = {
     "Client.transact": _transact,
     "delete": _delete,
     "delete_namespace": _delete,

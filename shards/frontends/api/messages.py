@@ -17,7 +17,15 @@ from quorate.primitives.handles.holding import Held
 from quorate.primitives.wire.codec import decode_foreign, encode_value
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.unreadable import Unreadable
-from quorate.router.languages.schema import PACKAGE, SCALARS, Field, Message, camel, load, streams
+from quorate.router.languages.schema import (
+    PACKAGE,
+    SCALARS,
+    Field,
+    Message,
+    get_streaming_flags,
+    load,
+    to_pascal_case,
+)
 
 SCHEMA: Final = load()
 API_VERSION: Final = SCHEMA.api_version()
@@ -45,7 +53,7 @@ Read = Callable[[Any], Any]
 Write = Callable[[Any, Holder], Any]
 
 
-def describe(*, is_raw: bool = False) -> Any:
+def build_file_descriptor(*, is_raw: bool = False) -> Any:
     """Returns the API's schema as a protobuf file descriptor. With ``is_raw``, a request's target stays
     undecoded bytes, which sessions use as the key of their handle cache. A union then also keeps all its
     fields, whereas a `oneof` would silently drop all but the last."""
@@ -53,29 +61,29 @@ def describe(*, is_raw: bool = False) -> Any:
         name="quorate/v1/quorate_generated.proto", package=PACKAGE, syntax="proto3"
     )
     for message in SCHEMA.messages.values():
-        made = file.message_type.add(name=message.name)
+        descriptor = file.message_type.add(name=message.name)
         if is_oneof := message.role == "union" and not is_raw:
-            made.oneof_decl.add(name="kind")
+            descriptor.oneof_decl.add(name="kind")
         for field in message.fields:
             label = _Type.LABEL_REPEATED if field.label in ("list", "dict") else _Type.LABEL_OPTIONAL
-            one = made.field.add(name=field.name, number=field.number, label=label)
+            field_proto = descriptor.field.add(name=field.name, number=field.number, label=label)
             if field.type in SCALARS or (is_raw and SCHEMA.messages[field.type].role == "target"):
-                one.type = _Type.Type.Value(f"TYPE_{SCALARS.get(field.type, 'bytes').upper()}")
+                field_proto.type = _Type.Type.Value(f"TYPE_{SCALARS.get(field.type, 'bytes').upper()}")
             else:
-                one.type, one.type_name = _Type.TYPE_MESSAGE, f".{PACKAGE}.{field.type}"
+                field_proto.type, field_proto.type_name = _Type.TYPE_MESSAGE, f".{PACKAGE}.{field.type}"
             if field.label == "optional":
                 if not is_oneof:
-                    one.proto3_optional = True
-                    made.oneof_decl.add(name=f"_{field.name}")
-                one.oneof_index = len(made.oneof_decl) - 1
+                    field_proto.proto3_optional = True
+                    descriptor.oneof_decl.add(name=f"_{field.name}")
+                field_proto.oneof_index = len(descriptor.oneof_decl) - 1
     for service in SCHEMA.services:
-        made = file.service.add(name=f"{service.name}Service")
+        descriptor = file.service.add(name=f"{service.name}Service")
         for method in service.methods:
-            takes, returns = streams(method.kind)
-            made.method.add(
-                name=camel(method.name),
-                client_streaming=takes or None,
-                server_streaming=returns or None,
+            streams_requests, streams_responses = get_streaming_flags(method.kind)
+            descriptor.method.add(
+                name=to_pascal_case(method.name),
+                client_streaming=streams_requests or None,
+                server_streaming=streams_responses or None,
                 input_type=f".{PACKAGE}.{method.request}",
                 output_type=f".{PACKAGE}.{method.response}",
             )
@@ -83,7 +91,7 @@ def describe(*, is_raw: bool = False) -> Any:
 
 
 _POOL: Final = descriptor_pool.DescriptorPool()
-_POOL.Add(describe(is_raw=True))
+_POOL.Add(build_file_descriptor(is_raw=True))
 
 
 @cache
@@ -98,7 +106,7 @@ def encode(name: str, /, **fields: Any) -> bytes:
     return data
 
 
-def _lazily(make: Callable[[str], Callable[..., Any]], name: str) -> Callable[..., Any]:
+def _lazy_converter(make: Callable[[str], Callable[..., Any]], name: str) -> Callable[..., Any]:
     """Returns a converter for the message ``name`` that is only built when it is first called, because a
     message may contain itself."""
 
@@ -114,56 +122,63 @@ def _lazily(make: Callable[[str], Callable[..., Any]], name: str) -> Callable[..
 def fields_reader(fields: Sequence[Field]) -> Callable[[Any], dict[str, Any]]:
     """Returns a function that converts these fields of a message to keyword arguments."""
     steps = [
-        (one.name, "from_" if one.name == "from" else one.name, one.label == "optional", _field_reader(one))
-        for one in fields
+        (
+            field.name,
+            "from_" if field.name == "from" else field.name,
+            field.label == "optional",
+            _field_reader(field),
+        )
+        for field in fields
     ]
 
     def read(message: Any) -> dict[str, Any]:
-        found = {}
+        arguments = {}
         for name, keyword, is_optional, convert in steps:
             if not is_optional or message.HasField(name):
                 try:
-                    found[keyword] = convert(getattr(message, name))
+                    arguments[keyword] = convert(getattr(message, name))
                 except ValueError as error:
                     raise ValueError(f"{name}: {error}") from None
-        return found
+        return arguments
 
     return read
 
 
 def _field_reader(field: Field) -> Read:
-    one = _SCALAR_READERS.get(field.type) or _lazily(_message_reader, field.type)
+    read_item = _SCALAR_READERS.get(field.type) or _lazy_converter(_message_reader, field.type)
     if field.label in ("one", "optional"):
-        return one
+        return read_item
 
     def read(members: Sequence[Any]) -> Any:
         if len(members) > MEMBERS_MAX:
             raise TooLarge(f"{field.name} has {len(members)} members; send at most {MEMBERS_MAX} in a call")
-        return (dict if field.label == "dict" else tuple)(map(one, members))
+        return (dict if field.label == "dict" else tuple)(map(read_item, members))
 
     return read
 
 
 @cache
 def _message_reader(name: str) -> Read:
-    described = SCHEMA.messages[name]
-    read = fields_reader(described.fields)
+    definition = SCHEMA.messages[name]
+    read = fields_reader(definition.fields)
     if name == "ReadLevel":
-        return lambda message: _level(**read(message))
-    if described.role == "pair":
+        return lambda message: _make_read_level(**read(message))
+    if definition.role == "pair":
         return lambda message: tuple(read(message).values())
-    if described.role == "union":
-        return lambda message: _only(name, read(message))
-    if described.role == "session":
+    if definition.role == "union":
+        return lambda message: _only_field(name, read(message))
+    if definition.role == "session":
         return read
-    kind = getattr(import_module("quorate"), name)
-    return lambda message: kind(**read(message))
+    python_class = getattr(import_module("quorate"), name)
+    return lambda message: python_class(**read(message))
 
 
-def _only(name: str, given: dict[str, Any]) -> Any:
-    if len(given) != 1:
-        raise ValueError(f"a {name} needs exactly one of its fields, but has {' and '.join(given) or 'none'}")
-    return given.popitem()[1]
+def _only_field(name: str, fields: dict[str, Any]) -> Any:
+    if len(fields) != 1:
+        raise ValueError(
+            f"a {name} needs exactly one of its fields, but has {' and '.join(fields) or 'none'}"
+        )
+    return fields.popitem()[1]
 
 
 def position_of(text: str) -> Position | None:
@@ -171,7 +186,7 @@ def position_of(text: str) -> Position | None:
     return None if text in ("", CREATION) else Position.parse(text)
 
 
-def _level(
+def _make_read_level(
     linearizable: bool = True, sequential: bool = False, causal: str | None = None, stale: Any = ABSENT
 ) -> ReadLevel:
     if causal is not None:
@@ -181,7 +196,7 @@ def _level(
     return SEQUENTIAL if sequential else LINEARIZABLE
 
 
-def _key(data: bytes) -> Any:
+def _decode_key(data: bytes) -> Any:
     # Lets a program remove an entry with an undecodable key.
     if data[0:1] == b"\xd8" and data.startswith(_UNREADABLE):
         return Unreadable("the key", data[len(_UNREADABLE) + 4 :], "")
@@ -198,7 +213,7 @@ _SCALAR_READERS: Final[dict[str, Read]] = {
     "str": str,
     "position": str,
     "bytes": bytes,
-    "key": _key,
+    "key": _decode_key,
     "value": decode_foreign,
     "seconds": lambda seconds: None if seconds == math.inf else seconds,
 }
@@ -209,64 +224,75 @@ _SCALAR_READERS: Final[dict[str, Read]] = {
 
 def field_writer(field: Field) -> Write:
     """Returns a function that converts an object to the value that ``protobuf`` expects for ``field``."""
-    one = _SCALAR_WRITERS.get(field.type) or _lazily(_message_writer, field.type)
+    write_item = _SCALAR_WRITERS.get(field.type) or _lazy_converter(_message_writer, field.type)
     if field.label == "one":
-        return one
+        return write_item
     if field.label == "optional":
         absent = ABSENT if field.type == "value" else None
-        return lambda it, holder: None if it is absent else one(it, holder)
-    return lambda it, holder: [one(each, holder) for each in (it.items() if field.label == "dict" else it)]
+        return lambda value, holder: None if value is absent else write_item(value, holder)
+    return lambda value, holder: [
+        write_item(each, holder) for each in (value.items() if field.label == "dict" else value)
+    ]
 
 
 @cache
 def _message_writer(name: str) -> Write:
     message = SCHEMA.messages[name]
-    parts = {field.name: field_writer(field) for field in message.fields}
+    writers = {field.name: field_writer(field) for field in message.fields}
     if message.role == "session":
-        return _same
+        return _write_unchanged
     if message.role == "pair":
-        return lambda it, holder: {"key": parts["key"](it[0], holder), "value": parts["value"](it[1], holder)}
+        return lambda pair, holder: {
+            "key": writers["key"](pair[0], holder),
+            "value": writers["value"](pair[1], holder),
+        }
     if message.role in ("union", "event"):
-        present = _of_union if message.role == "union" else _of_event
-        return lambda it, holder: {
-            part: parts[part](one, holder) for part, one in present(message, it).items() if part in parts
+        fields_of = _union_fields if message.role == "union" else _event_fields
+        return lambda value, holder: {
+            part: writers[part](item, holder)
+            for part, item in fields_of(message, value).items()
+            if part in writers
         }
 
-    def write(it: Any, holder: Holder) -> dict[str, Any]:
-        kept = holder.hold(it) if message.role == "held" else {}
-        return kept | {key: one(getattr(it, key), holder) for key, one in parts.items() if key not in kept}
+    def write(value: Any, holder: Holder) -> dict[str, Any]:
+        grant_fields = holder.hold(value) if message.role == "held" else {}
+        return grant_fields | {
+            key: writer(getattr(value, key), holder)
+            for key, writer in writers.items()
+            if key not in grant_fields
+        }
 
     return write
 
 
-def _of_union(message: Message, it: object) -> dict[str, Any]:
-    return {field.name: it for field in message.fields if field.type == type(it).__name__}
+def _union_fields(message: Message, value: object) -> dict[str, Any]:
+    return {field.name: value for field in message.fields if field.type == type(value).__name__}
 
 
-def _of_event(message: Message, event: Any) -> dict[str, Any]:
+def _event_fields(message: Message, event: Any) -> dict[str, Any]:
     """Returns the message fields for a watch event. A Python event has None both for a null value and for no
     value, so its kind decides whether the value is included."""
-    found = {"kind": event.kind, "revision": event.revision, "partition": event.partition, "key": event.key}
+    fields = {"kind": event.kind, "revision": event.revision, "partition": event.partition, "key": event.key}
     if event.value is not None or event.kind in ("put", "listed", "inserted"):
-        found["range" if event.kind == "range_removed" else "value"] = event.value
+        fields["range" if event.kind == "range_removed" else "value"] = event.value
     if event.previous is not None:
-        found["previous"] = event.previous
-    return found
+        fields["previous"] = event.previous
+    return fields
 
 
-def _same(it: Any, holder: Holder) -> Any:
-    return it
+def _write_unchanged(value: Any, holder: Holder) -> Any:
+    return value
 
 
-def _cbor(it: Any, holder: Holder) -> bytes:
-    if type(it) is Unreadable:
-        return _UNREADABLE + len(it.data).to_bytes(4) + it.data
-    return encode_value(it)
+def _write_cbor(value: Any, holder: Holder) -> bytes:
+    if type(value) is Unreadable:
+        return _UNREADABLE + len(value.data).to_bytes(4) + value.data
+    return encode_value(value)
 
 
 _SCALAR_WRITERS: Final[dict[str, Write]] = {
-    **dict.fromkeys(SCALARS, _same),
-    "key": _cbor,
-    "value": _cbor,
-    "position": lambda it, _: str(it),
+    **dict.fromkeys(SCALARS, _write_unchanged),
+    "key": _write_cbor,
+    "value": _write_cbor,
+    "position": lambda position, _: str(position),
 }

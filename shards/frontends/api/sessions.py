@@ -30,16 +30,16 @@ from quorate.primitives.types.election.handle import Term
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.client.client import Client
-from quorate.router.session.network.node_requests import unreachable
+from quorate.router.session.network.node_requests import format_unreachable
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.frontends.api.messages import API_VERSION, encode
-from quorate.shards.frontends.api.tickets import Claims, Rebuilt, make_ticket
+from quorate.shards.frontends.api.tickets import Claims, RebuiltGrant, make_ticket
 from quorate.shards.frontends.grpc.calls import Failure
-from quorate.shards.frontends.grpc.port import LATE
+from quorate.shards.frontends.grpc.port import DEADLINE_TEXT
 from quorate.shards.frontends.grpc.wire.status import Status
 
-DRIFT: Final = 0.98
+DRIFT_FACTOR: Final = 0.98
 """The fraction of a remaining duration that is promised to the program. The rest is a margin for clock
 drift."""
 HOLDS_MAX: Final = 32_768
@@ -57,7 +57,7 @@ NUMBER_BITS: Final = 32
 unique when the session moves between nodes."""
 
 
-class Moving(NamedTuple):
+class MoveInfo(NamedTuple):
     """The extra state of a session that has a secret, and can therefore move between nodes."""
 
     session_id: bytes
@@ -67,7 +67,7 @@ class Moving(NamedTuple):
     """Returns whether the cluster currently supports moving sessions."""
 
 
-class Movable(Protocol):
+class MovableStream(Protocol):
     """A stream of calls that can end without failing any call when its session moves to another node; see
     ``batches.py``."""
 
@@ -91,11 +91,11 @@ class Unsettled(Exception):
 class _Hold:
     """The session's record of one grant that the program holds."""
 
-    __slots__ = ("dropped", "held", "is_lost", "named_s", "until")
+    __slots__ = ("dropped", "held", "is_lost", "last_named_s", "until")
 
     def __init__(self, held: Held) -> None:
         self.held: Final = held
-        self.named_s = trio.current_time()
+        self.last_named_s = trio.current_time()
         """When the program last got the grant or named it in a ping, and so was told how long it is valid."""
         self.until = 0
         self.is_lost = False
@@ -117,7 +117,7 @@ class Session:
         connect: Callable[[bytes], AbstractAsyncContextManager[Client]],
         timeout_s: float,
         tell: Callable[[bytes], object] | None,
-        moving: Moving | None = None,
+        moving: MoveInfo | None = None,
     ) -> None:
         """``connect`` opens the session's client, given its session id (empty for a random id). ``tell``
         sends the program an encoded promise, which says how long its grants are valid. If ``tell`` is None,
@@ -130,67 +130,67 @@ class Session:
         """The key-value leases that end with the session. Each of them keeps the client's own lease alive."""
         self.ended: Final = trio.Event()
         self._connect: Final = connect
-        self._tell: Final = tell
+        self._send_promise: Final = tell
         self._holds: Final[dict[int, _Hold]] = {}
         self.moving: Final = moving
         self._numbers: Final = count(1 + (generation_of(moving.session_id) << NUMBER_BITS if moving else 0))
         self._claims = None if moving is None else moving.claims
         """The grants claimed from the previous node. They are kept here until the first ping starts the
         takeover."""
-        self._unsettled: Final = {} if self._claims is None else self._claims.pending
+        self._pending_claims: Final = {} if self._claims is None else self._claims.pending
         self._trouble = ""
         self._is_leaving = self._has_moved = False
-        self._heard_s, self._their_us = trio.current_time(), 0
-        self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
-        self._uses: Final[dict[trio.CancelScope, float]] = {}
+        self._last_ping_s, self._program_clock_us = trio.current_time(), 0
+        self._lifetime: Final = trio.CancelScope(deadline=self._last_ping_s + timeout_s)
+        self._call_deadlines: Final[dict[trio.CancelScope, float]] = {}
         """For the cancel scope of each call in progress, the time at which the call is ended early if there
         is an outage."""
-        self.batches: Final[dict[trio.CancelScope, Movable]] = {}
+        self.batches: Final[dict[trio.CancelScope, MovableStream]] = {}
         """The open batch streams, by cancel scope. Only a session that can move records them."""
         self._alarm = trio.CancelScope()
-        """The timer for ending calls early. Its deadline is no later than any time in ``_uses``."""
+        """The timer for ending calls early. Its deadline is no later than any time in ``_call_deadlines``."""
         self._outage = ""
         """The reason for which calls were last ended early."""
-        self._missed: Final[set[GroupId]] = set()
+        self._missed_groups: Final[set[GroupId]] = set()
         """The groups that were down when a call was cancelled, and have not answered since."""
         self._is_over = False
         self._denial: Denial | None = None
         """Why the gate has revoked the caller's access; None if it has not."""
-        self._watcher: Client | None = None
+        self._watch_client: Client | None = None
         self._opening: Final = trio.Lock()
 
-    async def run(self, started: Callable[[], object]) -> None:
+    async def run(self, on_started: Callable[[], object]) -> None:
         """Runs the session's client until the program closes the session or stops pinging."""
         try:
             session_id = b"" if self.moving is None else self.moving.session_id
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
-                self.client.driver.core.follow_another()  # Programs replace a lost session without saying so.
-                started()
+                self.client.driver.core.mark_as_successor()  # Programs replace a lost session without saying so.
+                on_started()
                 try:
-                    with self._life:
+                    with self._lifetime:
                         await self._end_late_calls()
                 finally:
-                    self._end()
+                    self._find_end_entry()
         finally:
             self.ended.set()
 
-    def _end(self) -> None:
+    def _find_end_entry(self) -> None:
         self._is_over = True
-        is_given_up = self._life.cancel_called and self._denial is None and not self._has_moved
-        if self._tell is not None and not is_given_up:
+        is_given_up = self._lifetime.cancel_called and self._denial is None and not self._has_moved
+        if self._send_promise is not None and not is_given_up:
             self.client.driver.keeps_session = True  # Release nothing: the program may still be working.
         for hold in self._holds.values():
             hold.held.leave_to_session()  # So a lock's delay applies, and a task counts a lost worker.
             if hold.dropped is not None:
                 hold.dropped.set()
-        for scope in (*self._uses, self._nursery.cancel_scope):
+        for scope in (*self._call_deadlines, self._nursery.cancel_scope):
             scope.cancel()
 
     def close(self) -> None:
         """Ends the session and gives up its grants, because the program no longer relies on them."""
-        self._life.cancel()
+        self._lifetime.cancel()
 
-    def lapse(self, denial: Denial) -> None:
+    def on_access_revoked(self, denial: Denial) -> None:
         """Ends the session because the gate no longer admits its caller. This releases no grants, since the
         program may still be working.
 
@@ -200,24 +200,24 @@ class Session:
             return
         self._denial = denial
         if denial.cause != Cause.TOKEN or not self.batches:
-            self._life.cancel()
+            self._lifetime.cancel()
             return
         self.leave()
-        for scope in self._uses:
+        for scope in self._call_deadlines:
             if scope in self.batches:
                 self.batches[scope].leave()
             else:
                 scope.cancel()
 
-    def give_way(self) -> None:
+    def end_as_superseded(self) -> None:
         """Ends this session without releasing its grants, because a later generation of it has taken over."""
         self._has_moved = True
-        self._life.cancel()
+        self._lifetime.cancel()
 
     def leave(self) -> None:
         """Tells the program to move its session to another node."""
         self._is_leaving = True
-        self._promise([])
+        self._promise_grants([])
 
     def leave_after_waits(self) -> None:
         """Tells the program to move to another node, as soon as the move would fail none of its calls."""
@@ -227,10 +227,10 @@ class Session:
     @property
     def is_over(self) -> bool:
         """Whether the session has ended or is ending, and accepts no more calls."""
-        return self._is_over or self._life.cancel_called or self._denial is not None
+        return self._is_over or self._lifetime.cancel_called or self._denial is not None
 
     @contextmanager
-    def used(self, *, is_call: bool = False, batch: Movable | None = None) -> Iterator[None]:
+    def track_call(self, *, is_call: bool = False, batch: MovableStream | None = None) -> Iterator[None]:
         """A context manager to wrap around each call or stream of the session. If the session ends, the block
         is cancelled and raises SessionLost. With ``is_call``, the block raises Failure just before its
         deadline if there is an outage."""
@@ -241,42 +241,44 @@ class Session:
             if due_s < self._alarm.deadline:
                 self._alarm.deadline = due_s
         with trio.CancelScope() as scope:
-            self._uses[scope] = due_s
+            self._call_deadlines[scope] = due_s
             if batch is not None:
                 self.batches[scope] = batch
-            if self._tell is None:
-                self._life.deadline = math.inf
+            if self._send_promise is None:
+                self._lifetime.deadline = math.inf
             try:
                 yield
             except ClusterMismatch:
-                if self._tell is None:  # Close an implicit session, so that the next call gets a new client.
+                if (
+                    self._send_promise is None
+                ):  # Close an implicit session, so that the next call gets a new client.
                     self.close()
                 raise
             finally:
-                del self._uses[scope]
+                del self._call_deadlines[scope]
                 if self.batches.pop(scope, None) and self._denial is not None and not self.batches:
-                    self._life.cancel()
-                if self._tell is None and not self._uses:
-                    self._life.deadline = trio.current_time() + self.timeout_s
+                    self._lifetime.cancel()
+                if self._send_promise is None and not self._call_deadlines:
+                    self._lifetime.deadline = trio.current_time() + self.timeout_s
         if scope.cancelled_caught:
             if not self.is_over:
-                raise Failure(Status.DEADLINE_EXCEEDED, f"{LATE}{self._outage}")
-            raise self._lapsed() or SessionLost("the session ended while the call was under way")
+                raise Failure(Status.DEADLINE_EXCEEDED, f"{DEADLINE_TEXT}{self._outage}")
+            raise self._revocation_error() or SessionLost("the session ended while the call was under way")
 
     def _check_open(self) -> None:
         if self.is_over:
-            raise self._lapsed() or ClientClosed
+            raise self._revocation_error() or ClientClosed
 
-    def _lapsed(self) -> Exception | None:
+    def _revocation_error(self) -> Exception | None:
         if self._denial is None:
             return None
-        return (CallerLapsed if self._tell is None else SessionLapsed)(self._denial.text)
+        return (CallerLapsed if self._send_promise is None else SessionLapsed)(self._denial.text)
 
-    async def watcher(self) -> Client:
+    async def get_watch_client(self) -> Client:
         """Returns the session's second client, which serves watches, and opens it on first use. On the main
         client, a slow reader would delay the answers of all calls."""
 
-        async def keep(task_status: trio.TaskStatus[Client]) -> None:
+        async def run_client(task_status: trio.TaskStatus[Client]) -> None:
             async with self._connect(b"") as client:
                 client.driver.core.learn_nodes(self.client.driver.core)
                 task_status.started(client)
@@ -284,30 +286,32 @@ class Session:
 
         async with self._opening:
             self._check_open()
-            client: Any = self._watcher or await self._nursery.start(keep)
-            self._watcher = client
+            client: Any = self._watch_client or await self._nursery.start(run_client)
+            self._watch_client = client
         assert isinstance(client, Client)
         return client
 
     # --- Outages --------------------------------------------------------------------------------------
 
-    def outage(self) -> str:
+    def describe_outage(self) -> str:
         """Returns a suffix for the error message of a timed-out call, naming the nodes or groups that do not
         answer the session's calls. Returns an empty string if there are none."""
         driver = self.client.driver
-        reason = driver.why_waiting()
+        reason = driver.describe_wait_reason()
         if reason:
-            self._missed.update(number for number, group in driver.core.groups.items() if group.backoff.tries)
+            self._missed_groups.update(
+                number for number, group in driver.core.groups.items() if group.backoff.tries
+            )
         return reason and f"; {reason}"
 
     def needed_groups(self) -> set[GroupId]:
         """Returns the groups in which the program has calls, grants or watches, or in which it cancelled a
         call during an outage that still lasts."""
         groups = self.client.driver.core.groups
-        self._missed.intersection_update(number for number in groups if groups[number].backoff.tries)
-        needed = self._missed | {number for number, group in groups.items() if group.is_in_use}
-        if self._watcher is not None:
-            core = self._watcher.driver.core
+        self._missed_groups.intersection_update(number for number in groups if groups[number].backoff.tries)
+        needed = self._missed_groups | {number for number, group in groups.items() if group.is_in_use}
+        if self._watch_client is not None:
+            core = self._watch_client.driver.core
             needed.update(core.watches.streams, (one for one in core.groups if core.groups[one].is_in_use))
         return needed
 
@@ -315,12 +319,14 @@ class Session:
         """During an outage, cancels the calls that are about to reach their deadline. Runs until cancelled.
         One timer serves all calls, since few come near their deadline."""
         while True:
-            with trio.CancelScope(deadline=min(self._uses.values(), default=math.inf)) as self._alarm:
+            with trio.CancelScope(
+                deadline=min(self._call_deadlines.values(), default=math.inf)
+            ) as self._alarm:
                 await trio.sleep_forever()
             now_s = trio.current_time()
-            late = [scope for scope, due_s in self._uses.items() if due_s <= now_s]
-            self._uses.update(dict.fromkeys(late, math.inf))
-            if late and (outage := self.outage()):
+            late = [scope for scope, due_s in self._call_deadlines.items() if due_s <= now_s]
+            self._call_deadlines.update(dict.fromkeys(late, math.inf))
+            if late and (outage := self.describe_outage()):
                 self._outage = outage
                 for scope in late:
                     scope.cancel()
@@ -328,44 +334,46 @@ class Session:
 
     # --- Promises -------------------------------------------------------------------------------------
 
-    def ping(self, their_us: int, numbers: Sequence[int], trouble: str = "") -> None:
+    def on_ping(self, program_clock_us: int, numbers: Sequence[int], trouble: str = "") -> None:
         """Renews the session and the grants listed in ``numbers``, and releases the grants that the program
         has not listed for a whole timeout. ``trouble`` says why another node may serve the program better."""
         self._check_open()
-        if not 0 <= their_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
+        if not 0 <= program_clock_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
             raise ValueError(f"a ping has a clock from 0, in microseconds, and up to {HOLDS_MAX} grants")
-        now_s = self._heard_s = trio.current_time()
-        self._their_us, self._trouble = their_us, trouble
+        now_s = self._last_ping_s = trio.current_time()
+        self._program_clock_us, self._trouble = program_clock_us, trouble
         # The takeover waits for the first ping: promises need the program's clock.
         if self._claims is not None:
             claims, self._claims, driver = self._claims, None, self.client.driver
             takeover = driver.core.take_over(driver.begin(), claims.keys)
-            self._nursery.start_soon(claims.settle, self.client, takeover, self._keep_rebuilt)
-        self._life.deadline = now_s + self.timeout_s  # A timeout without pings ends the session.
+            self._nursery.start_soon(claims.settle, self.client, takeover, self._add_rebuilt_grants)
+        self._lifetime.deadline = now_s + self.timeout_s  # A timeout without pings ends the session.
         for number in numbers:
             if (hold := self._holds.get(number)) is not None:
-                hold.named_s = now_s
-                self._attended(number, hold)
+                hold.last_named_s = now_s
+                self._ensure_monitor(number, hold)
         for number, hold in list(self._holds.items()):
-            if hold.held.is_done or now_s - hold.named_s >= self.timeout_s:
+            if hold.held.is_done or now_s - hold.last_named_s >= self.timeout_s:
                 del self._holds[number]
                 if hold.dropped is not None or not hold.held.is_done:
-                    self._attended(number, hold).set()
-        self._promise([one for one in numbers if one not in self._unsettled] if self._unsettled else numbers)
+                    self._ensure_monitor(number, hold).set()
+        self._promise_grants(
+            [one for one in numbers if one not in self._pending_claims] if self._pending_claims else numbers
+        )
 
-    def _promise(self, numbers: Sequence[int]) -> None:
-        assert self._tell is not None
+    def _promise_grants(self, numbers: Sequence[int]) -> None:
+        assert self._send_promise is not None
         state, failures = self.client.session.state, self.client.driver.core.node_requests.failures
-        self._tell(
+        self._send_promise(
             encode(
                 "SessionServiceOpenResponse",
                 session=self.id,
-                clock=self._their_us,
+                clock=self._program_clock_us,
                 held=numbers,
-                held_until=[self._until(self._holds.get(number)) for number in numbers],
-                until=self._their_us + int(self.timeout_s * DRIFT * 1e6),
+                held_until=[self._valid_until(self._holds.get(number)) for number in numbers],
+                until=self._program_clock_us + int(self.timeout_s * DRIFT_FACTOR * 1e6),
                 state=state,
-                outage=unreachable(failures) if failures and state != "connected" else "",
+                outage=format_unreachable(failures) if failures and state != "connected" else "",
                 api_version=API_VERSION,
                 is_movable=self.moving is not None and self.moving.is_possible(),
                 is_leaving=self._is_leaving,
@@ -373,13 +381,15 @@ class Session:
             )
         )
 
-    def _until(self, hold: _Hold | None) -> int:
+    def _valid_until(self, hold: _Hold | None) -> int:
         if hold is None or hold.is_lost or hold.held.is_done:
             return 0
         # Read first, so that a pause can only shorten the promise.
-        since_s = trio.current_time() - self._heard_s
+        since_s = trio.current_time() - self._last_ping_s
         if left_s := hold.held.remaining():
-            hold.until = self._their_us + int(min(self.timeout_s, since_s + left_s) * DRIFT * 1e6)
+            hold.until = self._program_clock_us + int(
+                min(self.timeout_s, since_s + left_s) * DRIFT_FACTOR * 1e6
+            )
         # While a release is in progress, the last promised time remains valid, since the releasing
         # transaction may not take effect.
         return hold.until if left_s or hold.held.state == RELEASED else 0
@@ -388,7 +398,7 @@ class Session:
 
     def check_may_hold(self) -> None:
         """Raises if the session cannot hold another grant. Call it before any call that may acquire one."""
-        if self._tell is None:
+        if self._send_promise is None:
             raise ValueError(NEEDS_SESSION)
         if len(self._holds) >= HOLDS_MAX:
             raise Overloaded(f"the session already has {HOLDS_MAX} grants; release some")
@@ -396,41 +406,41 @@ class Session:
     def hold(self, held: Held) -> dict[str, Any]:
         """Registers a grant with the session. Returns the values of the response fields ``held``, ``until``
         and ``ticket``."""
-        if self._is_over or self._life.cancel_called:
+        if self._is_over or self._lifetime.cancel_called:
             raise SessionLost("the session ended before the grant could be delivered")
         number = next(self._numbers)
-        until = self._until(self._keep(number, held))
+        until = self._valid_until(self._keep_lease(number, held))
         return {"held": number, "until": until, "ticket": b"" if self.moving is None else make_ticket(held)}
 
-    def _keep(self, number: int, held: Held) -> _Hold:
+    def _keep_lease(self, number: int, held: Held) -> _Hold:
         hold = self._holds[number] = _Hold(held)
         if isinstance(held, Term):  # A leadership term detects deposal only inside ``async with``.
-            self._attended(number, hold)
+            self._ensure_monitor(number, hold)
         return hold
 
-    def _keep_rebuilt(self, claims: list[Rebuilt]) -> None:
+    def _add_rebuilt_grants(self, claims: list[RebuiltGrant]) -> None:
         for number, held, is_whole in claims:
             if held is not None:
-                self._keep(number, held).is_lost = not is_whole
-        self._promise([claim.number for claim in claims])
+                self._keep_lease(number, held).is_lost = not is_whole
+        self._promise_grants([claim.number for claim in claims])
 
     def held(self, number: int) -> Held | None:
         """Returns the grant with this number, or None if the session has forgotten it. Raises
         :class:`Unsettled`."""
-        if number in self._unsettled:
-            raise Unsettled(self._unsettled[number])
-        if self._tell is None:
+        if number in self._pending_claims:
+            raise Unsettled(self._pending_claims[number])
+        if self._send_promise is None:
             raise ValueError(NEEDS_SESSION)
         hold = self._holds.get(number)
         return None if hold is None else hold.held
 
-    def _attended(self, number: int, hold: _Hold) -> trio.Event:
+    def _ensure_monitor(self, number: int, hold: _Hold) -> trio.Event:
         if hold.dropped is None:
             hold.dropped = trio.Event()
-            self._nursery.start_soon(self._attend, number, hold, hold.dropped)
+            self._nursery.start_soon(self._monitor_grant, number, hold, hold.dropped)
         return hold.dropped
 
-    async def _attend(self, number: int, hold: _Hold, dropped: trio.Event) -> None:
+    async def _monitor_grant(self, number: int, hold: _Hold, dropped: trio.Event) -> None:
         """Tells the program at once if the grant is lost, and releases the grant once the event ``dropped``
         is set."""
         held = hold.held
@@ -444,13 +454,13 @@ class Session:
                         # move to another node.
                         if held._is_taken_away or not held.remaining():
                             hold.is_lost = True
-                            self._promise([number])
-                        await self._until_let_go(dropped)
+                            self._promise_grants([number])
+                        await self._wait_until_dropped(dropped)
                     if not held.remaining() and not held.lost:
                         held.abandon()  # The queue counts a timed-out task as a failed attempt.
                     raise Interrupted  # Leaving the block normally would complete a queue's task.
 
     @staticmethod
-    async def _until_let_go(dropped: trio.Event) -> None:
+    async def _wait_until_dropped(dropped: trio.Event) -> None:
         with trio.CancelScope(shield=True):  # Keep a lost grant until the program stops relying on it.
             await dropped.wait()

@@ -11,7 +11,7 @@ import trio
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-from quorate.shards.frontends.api.messages import describe
+from quorate.shards.frontends.api.messages import build_file_descriptor
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -20,7 +20,7 @@ POLL_S: Final = 0.5
 _STATES: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
-def _message(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
+def _message_descriptor(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
     """Returns the descriptor of a protobuf message, as a dict. Each keyword argument maps a field's name to
     (number, type). ``*`` before a type makes the field repeated."""
     return {
@@ -38,9 +38,9 @@ def _message(name: str, /, **fields: tuple[int, str]) -> dict[str, Any]:
 
 
 @cache
-def _pool() -> Any:
+def _descriptor_pool() -> Any:
     pool, file = descriptor_pool.DescriptorPool(), descriptor_pb2.FileDescriptorProto
-    pool.Add(describe())
+    pool.Add(build_file_descriptor())
     states = {"name": "ServingStatus", "value": [{"name": one, "number": n} for n, one in enumerate(_STATES)]}
     types = {"input_type": "HealthCheckRequest", "output_type": "HealthCheckResponse"}
     pool.Add(
@@ -49,8 +49,9 @@ def _pool() -> Any:
             package="grpc.health.v1",
             syntax="proto3",
             message_type=[
-                _message("HealthCheckRequest", service=(1, "string")),
-                _message("HealthCheckResponse", status=(1, "ServingStatus")) | {"enum_type": [states]},
+                _message_descriptor("HealthCheckRequest", service=(1, "string")),
+                _message_descriptor("HealthCheckResponse", status=(1, "ServingStatus"))
+                | {"enum_type": [states]},
             ],
             service=[
                 {
@@ -69,101 +70,105 @@ def _pool() -> Any:
             name="reflection",
             package="reflection",
             message_type=[
-                _message("Request", file=(3, "string"), symbol=(4, "string"), services=(7, "string")),
-                _message(
+                _message_descriptor(
+                    "Request", file=(3, "string"), symbol=(4, "string"), services=(7, "string")
+                ),
+                _message_descriptor(
                     "Response", asked=(2, "bytes"), files=(4, "Files"), names=(6, "Names"), error=(7, "Error")
                 ),
-                _message("Files", files=(1, "*bytes")),
-                _message("Names", names=(1, "*Name")),
-                _message("Name", name=(1, "string")),
-                _message("Error", code=(1, "int32"), text=(2, "string")),
+                _message_descriptor("Files", files=(1, "*bytes")),
+                _message_descriptor("Names", names=(1, "*Name")),
+                _message_descriptor("Name", name=(1, "string")),
+                _message_descriptor("Error", code=(1, "int32"), text=(2, "string")),
             ],
         )
     )
     return pool
 
 
-def _class(name: str) -> Any:
-    return message_factory.GetMessageClass(_pool().FindMessageTypeByName(name))
+def _message_class(name: str) -> Any:
+    return message_factory.GetMessageClass(_descriptor_pool().FindMessageTypeByName(name))
 
 
 def _parse(name: str, data: bytes) -> Any:
     try:
-        return _class(name).FromString(data)
+        return _message_class(name).FromString(data)
     except DecodeError as error:
         raise Failure(Status.INVALID_ARGUMENT, str(error)) from None
 
 
 @cache
-def _services() -> list[str]:
-    files = map(_pool().FindFileContainingSymbol, ("grpc.health.v1.Health", "quorate.v1.Error"))
+def _service_names() -> list[str]:
+    files = map(_descriptor_pool().FindFileContainingSymbol, ("grpc.health.v1.Health", "quorate.v1.Error"))
     return [service.full_name for file in files for service in file.services_by_name.values()]
 
 
-def _state(trouble: Callable[[], str], data: bytes) -> str:
-    if _parse("grpc.health.v1.HealthCheckRequest", data).service not in ("", *_services()):
+def _status_for_request(trouble: Callable[[], str], data: bytes) -> str:
+    if _parse("grpc.health.v1.HealthCheckRequest", data).service not in ("", *_service_names()):
         return "SERVICE_UNKNOWN"
-    return _health(trouble)
+    return _health_status(trouble)
 
 
-def _health(trouble: Callable[[], str]) -> str:
+def _health_status(trouble: Callable[[], str]) -> str:
     return "NOT_SERVING" if trouble() else "SERVING"
 
 
-def _told(state: str) -> bytes:
-    return bytes(_class("grpc.health.v1.HealthCheckResponse")(status=state).SerializeToString())
+def _encode_health(state: str) -> bytes:
+    return bytes(_message_class("grpc.health.v1.HealthCheckResponse")(status=state).SerializeToString())
 
 
 async def _check(trouble: Callable[[], str], peer: Peer, data: bytes) -> bytes:
-    if (state := _state(trouble, data)) == "SERVICE_UNKNOWN":
+    if (state := _status_for_request(trouble, data)) == "SERVICE_UNKNOWN":
         raise Failure(Status.NOT_FOUND, "unknown service")
-    return _told(state)
+    return _encode_health(state)
 
 
 async def _watch(trouble: Callable[[], str], exchange: Exchange) -> None:
-    told = _state(trouble, await exchange.receive() or b"")
-    exchange.send(_told(told))
-    while told != "SERVICE_UNKNOWN":
+    last_state = _status_for_request(trouble, await exchange.receive() or b"")
+    exchange.send(_encode_health(last_state))
+    while last_state != "SERVICE_UNKNOWN":
         await trio.sleep(POLL_S)
-        if (state := _health(trouble)) != told:
-            exchange.send(_told(told := state))
+        if (state := _health_status(trouble)) != last_state:
+            exchange.send(_encode_health(last_state := state))
     await trio.sleep_forever()
 
 
 @cache
-def _encoded(file: Any) -> bytes:
+def _encode_file(file: Any) -> bytes:
     return bytes(file.serialized_pb)
 
 
-def _reflected(request: Any) -> dict[str, Any]:
+def _answer_reflection(request: Any) -> dict[str, Any]:
     if request.HasField("services"):
-        return {"names": {"names": [{"name": name} for name in _services()]}}
+        return {"names": {"names": [{"name": name} for name in _service_names()]}}
     service = str(request.symbol).rpartition(".")[0]  # The pool cannot look up a method, only its service.
     try:
         file = (
-            _pool().FindFileByName(request.file)
+            _descriptor_pool().FindFileByName(request.file)
             if request.file
-            else _pool().FindFileContainingSymbol(service if service in _services() else request.symbol)
+            else _descriptor_pool().FindFileContainingSymbol(
+                service if service in _service_names() else request.symbol
+            )
         )
     except KeyError:
         return {"error": {"code": Status.NOT_FOUND, "text": "there is no such file, symbol or extension"}}
-    return {"files": {"files": [_encoded(file)]}}
+    return {"files": {"files": [_encode_file(file)]}}
 
 
 async def _reflect(exchange: Exchange) -> None:
     while (data := await exchange.receive()) is not None:
-        await exchange.drained()
-        found = _reflected(_parse("reflection.Request", data))
-        exchange.send(_class("reflection.Response")(asked=data, **found).SerializeToString())
+        await exchange.wait_drained()
+        fields = _answer_reflection(_parse("reflection.Request", data))
+        exchange.send(_message_class("reflection.Response")(asked=data, **fields).SerializeToString())
 
 
-def unary(trouble: Callable[[], str]) -> dict[bytes, Unary]:
+def unary_methods(trouble: Callable[[], str]) -> dict[bytes, Unary]:
     """Returns the handlers of the standard unary methods, by path. ``trouble`` returns why the service cannot
     serve, or an empty string if it can."""
     return {b"/grpc.health.v1.Health/Check": partial(_check, trouble)}
 
 
-def streaming(trouble: Callable[[], str]) -> dict[bytes, Streaming]:
+def streaming_methods(trouble: Callable[[], str]) -> dict[bytes, Streaming]:
     """Returns the handlers of the standard streaming methods, by path."""
     return {
         b"/grpc.health.v1.Health/Watch": partial(_watch, trouble),

@@ -36,7 +36,7 @@ from quorate.router.session.delivery.takeover import GrantKey, Takeover
 
 _RETRY_S: Final = 0.1
 _Number = Annotated[int, msgspec.Meta(ge=0)]
-_BY_TOKEN: Final[dict[str, Callable[..., Held]]] = {
+_GRANT_FACTORIES: Final[dict[str, Callable[..., Held]]] = {
     "Grant": Grant,
     "HeldLocks": Grant,
     "ReadGrant": ReadGrant,
@@ -74,8 +74,8 @@ class _Ticket(msgspec.Struct, array_like=True):
     parts: Annotated[list[_Part], msgspec.Meta(min_length=1)]
 
     def key_of(self, part: _Part) -> GrantKey:
-        first = (part.key,) if self.kind == "KeyGrant" else (part.id,) if self.kind == "Task" else ()
-        return part.resolved.primitive, (*first, part.token)
+        prefix = (part.key,) if self.kind == "KeyGrant" else (part.id,) if self.kind == "Task" else ()
+        return part.resolved.primitive, (*prefix, part.token)
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -85,10 +85,10 @@ _decode: Final = msgspec.msgpack.Decoder(_Ticket).decode
 def make_ticket(held: Held) -> bytes:
     """Returns the ticket of a grant that was just acquired."""
     grants = held._grants if isinstance(held, HeldLocks) else [held]
-    return _encode(_Ticket(type(held).__name__, [_describe(grant) for grant in grants]))
+    return _encode(_Ticket(type(held).__name__, [_make_ticket_part(grant) for grant in grants]))
 
 
-def _describe(grant: Held) -> _Part:
+def _make_ticket_part(grant: Held) -> _Part:
     ref = grant._ref
     assert ref.last is not None
     primitive, spread, _ = ref.last
@@ -100,9 +100,9 @@ def _describe(grant: Held) -> _Part:
 def _read_ticket(number: int, data: bytes) -> _Ticket:
     with suppress(msgspec.DecodeError):
         ticket = _decode(data)
-        ids = {"Task": (int,), "Membership": (int, str, bytes)}.get(ticket.kind, (type(None),))
-        is_known = ticket.kind in _BY_TOKEN or ticket.kind in ("KeyGrant", "Task", "Membership")
-        if is_known and all(type(part.id) in ids for part in ticket.parts):
+        id_types = {"Task": (int,), "Membership": (int, str, bytes)}.get(ticket.kind, (type(None),))
+        is_known = ticket.kind in _GRANT_FACTORIES or ticket.kind in ("KeyGrant", "Task", "Membership")
+        if is_known and all(type(part.id) in id_types for part in ticket.parts):
             return ticket
     raise ValueError(f"the claim of grant {number} has no valid ticket: send the grant's field `ticket`")
 
@@ -113,7 +113,7 @@ class _Claim(NamedTuple):
     is_receiving: bool
 
 
-class Rebuilt(NamedTuple):
+class RebuiltGrant(NamedTuple):
     """The result of rebuilding a grant that a program claimed after its session moved to this node."""
 
     number: int
@@ -129,17 +129,22 @@ class Claims:
     def __init__(self, messages: Iterable[Any]) -> None:
         """Parses the program's ``Claim`` messages. Raises ValueError if a ticket is invalid."""
         self._claims = [
-            _Claim(one.held, _read_ticket(one.held, one.ticket), one.is_receiving) for one in messages
+            _Claim(message.held, _read_ticket(message.held, message.ticket), message.is_receiving)
+            for message in messages
         ]
-        self.keys: Final = {one.ticket.key_of(part) for one in self._claims for part in one.ticket.parts}
-        self.pending: Final = {one.number: trio.Event() for one in self._claims}
+        self.keys: Final = {
+            claim.ticket.key_of(part) for claim in self._claims for part in claim.ticket.parts
+        }
+        self.pending: Final = {claim.number: trio.Event() for claim in self._claims}
         """For each unconfirmed grant's number, an event that is set once the grant's groups have answered."""
 
-    async def settle(self, client: Client, takeover: Takeover, keep: Callable[[list[Rebuilt]], None]) -> None:
+    async def settle(
+        self, client: Client, takeover: Takeover, on_rebuilt: Callable[[list[RebuiltGrant]], None]
+    ) -> None:
         """Rebuilds each claimed grant as soon as its groups have answered, and passes the results to
-        ``keep``."""
+        ``on_rebuilt``."""
         driver = client.driver
-        await _insist(lambda: driver.outcome(driver.core.catalog.map(driver.begin())))
+        await _retry_until_success(lambda: driver.outcome(driver.core.catalog.map(driver.begin())))
         by_slots: dict[frozenset[int], list[_Claim]] = {}
         for claim in self._claims:
             slots = frozenset(int(client._locate(part.resolved, part.key)[0]) for part in claim.ticket.parts)
@@ -149,20 +154,20 @@ class Claims:
         async def probe(slot: int) -> None:
             await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
 
-        async def settle_some(slots: frozenset[int], claims: list[_Claim]) -> None:
+        async def settle_claims(slots: frozenset[int], claims: list[_Claim]) -> None:
             for slot in slots:  # Like any call, a probe waits until the takeover of its slot is done.
-                await _insist(partial(probe, slot))
+                await _retry_until_success(partial(probe, slot))
             rebuilt = [self._rebuild(client, takeover, claim) for claim in claims]
             for claim in claims:
                 if (event := self.pending.pop(claim.number, None)) is not None:
                     event.set()
-            keep(rebuilt)
+            on_rebuilt(rebuilt)
 
         async with trio.open_nursery() as nursery:
-            for slots, some in by_slots.items():
-                nursery.start_soon(settle_some, slots, some)
+            for slots, slot_claims in by_slots.items():
+                nursery.start_soon(settle_claims, slots, slot_claims)
 
-    def _rebuild(self, client: Client, takeover: Takeover, claim: _Claim) -> Rebuilt:
+    def _rebuild(self, client: Client, takeover: Takeover, claim: _Claim) -> RebuiltGrant:
         ticket, grants = claim.ticket, []
         for part in ticket.parts:
             self.keys.discard(ticket.key_of(part))
@@ -174,10 +179,10 @@ class Claims:
         if claim.is_receiving and isinstance(held, Membership):
             driver = client.driver
             driver.core.command(driver.begin(), held._ref, GroupOp.PUT_BACK, [held.token], carry_on=True)
-        return Rebuilt(claim.number, held, len(grants) == len(ticket.parts))
+        return RebuiltGrant(claim.number, held, len(grants) == len(ticket.parts))
 
 
-async def _insist(attempt: Callable[[], Awaitable[object]]) -> None:
+async def _retry_until_success(attempt: Callable[[], Awaitable[object]]) -> None:
     """Repeats a call until it succeeds. A claim must not be abandoned before its group has answered. That
     answer would then release the grant, while the program still relies on the validity that the previous node
     promised."""
@@ -194,10 +199,10 @@ def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Pa
     adopted = takeover.adopted.pop(ticket.key_of(part), None)
     if adopted is None or not adopted.lease.clock.is_alive(client.driver.clock()):
         return None
-    found = part.resolved
-    ref = Reference(part.namespace, part.name, adopted.type, part.spread, None).fixed(found)
+    resolved = part.resolved
+    ref = Reference(part.namespace, part.name, adopted.type, part.spread, None).bind_to(resolved)
     # Reject a ticket with a wrong number of partitions, which would select the lease of another slot.
-    if client.driver.core.slot_lease(client._locate(found, part.key)[0]) is not adopted.lease:
+    if client.driver.core.slot_lease(client._locate(resolved, part.key)[0]) is not adopted.lease:
         return None
     lease = client.lease(ref, key=part.key)
     if ticket.kind == "KeyGrant":
@@ -209,6 +214,6 @@ def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Pa
         )
     if ticket.kind == "Membership":
         group: Group[Any, Any, Any] = Group(client, part.namespace, part.name)
-        group._ref.resolve(found)
+        group._ref.resolve(resolved)
         return Membership(group, part.token, lease, part.id)
-    return _BY_TOKEN[ticket.kind](client, ref, part.token, lease)
+    return _GRANT_FACTORIES[ticket.kind](client, ref, part.token, lease)

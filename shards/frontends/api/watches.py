@@ -29,7 +29,7 @@ STALL_S: Final = 0.05
 """The seconds that a stalled watch stays open when ``STALLED_MAX`` other watches are already stalled."""
 
 
-class Stalls:
+class StalledWatches:
     """Counts and limits the watches of one service that are waiting for their programs to read."""
 
     def __init__(self) -> None:
@@ -40,45 +40,53 @@ class Stalls:
         short wait if too many watches are stalled; the watch must then close to free its buffer."""
         if self._count >= STALLED_MAX:
             with trio.move_on_after(STALL_S) as limit:
-                await exchange.drained()
+                await exchange.wait_drained()
             return not limit.cancelled_caught
         self._count += 1
         try:
-            await exchange.drained()
+            await exchange.wait_drained()
         finally:
             self._count -= 1
         return True
 
 
-async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+async def serve_watch(
+    stalls: StalledWatches, invoker: Invoker, session: Session, request: Any, exchange: Exchange
+) -> None:
     """Serves a watch until it fails. If the watch overflows or stalls, it is reopened at its last
     position."""
-    handle, options = invoker.open(await session.watcher(), request), invoker.arguments(request)
+    handle, options = invoker.open(await session.get_watch_client(), request), invoker.arguments(request)
     wants_progress = options.pop("progress", False)  # Progress events keep a quiet watch's position current.
-    text, _, number = options.pop("position", "").partition("+")
-    if number and not (text and number.isdecimal()):
+    text, _, count_text = options.pop("position", "").partition("+")
+    if count_text and not (text and count_text.isdecimal()):
         raise BadPosition("this text is not a position: start without a position")
-    position, sent = position_of(text), int(number or 0)
+    position, sent_after_position = position_of(text), int(count_text or 0)
     is_missing = text == CREATION
     pace, has_begun = Pace(), False
     # The session's watch client may start at a replica that lags behind what its main client has already
     # seen.
     is_from_now = not text and not options.get("initial") and "revision" not in options
-    known = await invoker.owner(session, request).position() if is_from_now else None
+    known_position = await invoker.resolve_target(session, request).position() if is_from_now else None
 
     def send(event: Any) -> None:
-        shown = str(position) if position else CREATION if is_missing else None
-        exchange.send(invoker.response(session, event, position=f"{shown}+{sent}" if sent else shown))
+        position_text = str(position) if position else CREATION if is_missing else None
+        exchange.send(
+            invoker.response(
+                session,
+                event,
+                position=f"{position_text}+{sent_after_position}" if sent_after_position else position_text,
+            )
+        )
 
     while True:
         try:
             async with handle.watch(**options, position=position, progress=True) as events:
-                if is_missing and position is None and (now := events.position) is not None:
-                    position = replace(now, marks=(0,) * now.partitions)  # The primitive now exists.
+                if is_missing and position is None and (current := events.position) is not None:
+                    position = replace(current, marks=(0,) * current.partitions)  # The primitive now exists.
                     continue
                 position, seen = position or events.position, 0
-                if known and position and _lags(position, known):
-                    position = position.merged(known)
+                if known_position and position and _is_behind(position, known_position):
+                    position = position.merged(known_position)
                     continue
                 may_create = position is None and not events.is_listing and "revision" not in options
                 # The event that ends an empty listing must come before a position does.
@@ -91,15 +99,17 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                         break  # The connection is congested. Reopening repeats this event.
                     is_change = event.kind != "progress"
                     seen += is_change
-                    if sent and seen <= sent:
+                    if sent_after_position and seen <= sent_after_position:
                         continue
-                    if (now := events.position) is not None:
-                        position, seen = now, 0
-                    sent = seen if position or is_missing else 0  # A listing has no position to count from.
+                    if (current := events.position) is not None:
+                        position, seen = current, 0
+                    sent_after_position = (
+                        seen if position or is_missing else 0
+                    )  # A listing has no position to count from.
                     send(event if is_change or wants_progress else None)
-                    await pace.keep(exchange)
+                    await pace.throttle(exchange)
                     if position is None:  # A listing cannot be resumed, so the watch stays open.
-                        await exchange.drained()
+                        await exchange.wait_drained()
                     elif not await stalls.wait_for_reader(exchange):
                         break
         except BadPosition as error:
@@ -111,11 +121,11 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
         except (WatchOverflow, Unavailable) as error:
             if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):
                 raise
-        options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+        options = {name: value for name, value in options.items() if name not in ("initial", "revision")}
         event = events = None  # Free them: they may be large, and the wait may be long.
-        await exchange.drained()
+        await exchange.wait_drained()
 
 
-def _lags(position: Position, known: Position) -> bool:
+def _is_behind(position: Position, known: Position) -> bool:
     is_same = (position.cluster, position.primitive) == (known.cluster, known.primitive)
     return is_same and not position.covers(known)

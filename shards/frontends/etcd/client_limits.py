@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
 
-from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Audit, Caller, NoAudit, note_quota
+from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Audit, Caller, NoAudit, audit_quota_refusal
 from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS, refusal
 from quorate.shards.replica.system import quotas
-from quorate.shards.replica.system.quotas import Kind
+from quorate.shards.replica.system.quotas import QuotaKind
 
 WATCHES_MAX: Final = 500_000
 """The maximum number of watches, including observers of elections."""
@@ -34,10 +34,10 @@ class ClientUsage:
         self._namespace: Final = namespace
         self._settings: Final = settings
         self._audit: Final = audit or NoAudit()
-        self._seen: Mapping[str, Any] | None = None
-        self._reached: dict[str, str] = {}
+        self._cached_settings: Mapping[str, Any] | None = None
+        self._quota_refusals: dict[str, str] = {}
         """The refusal message for each kind of quota that the namespace has reached, computed from the
-        settings in ``_seen``."""
+        settings in ``_cached_settings``."""
         self.watches = self.waiting = 0
         self._watches_weight = self._waiting_weight = 0
         self.backlog_bytes = 0
@@ -50,7 +50,7 @@ class ClientUsage:
         if self._watches_weight + weight > WATCHES_MAX:
             raise refusal(TOO_MANY_REQUESTS)
         if not is_resumed:
-            self._check_quota(Kind.WATCHES)
+            self._check_quota(QuotaKind.WATCHES)
         self.watches += 1
         self._watches_weight += weight
 
@@ -60,13 +60,13 @@ class ClientUsage:
         self._watches_weight -= _weight(key_bytes)
 
     @contextmanager
-    def waiter(self, key_bytes: int) -> Iterator[None]:
+    def count_waiter(self, key_bytes: int) -> Iterator[None]:
         """Counts a waiting call for the duration of a ``with`` block. Raises Failure if a limit or a quota is
         reached."""
         weight = _weight(key_bytes)
         if self._waiting_weight + weight > WAITING_MAX:
             raise refusal(TOO_MANY_REQUESTS)
-        self._check_quota(Kind.WAITING)
+        self._check_quota(QuotaKind.WAITING)
         self.waiting += 1
         self._waiting_weight += weight
         try:
@@ -77,14 +77,16 @@ class ClientUsage:
 
     def _check_quota(self, kind: str) -> None:
         settings, namespace = self._settings(), self._namespace
-        if settings is not self._seen:
-            self._seen = settings
-            limits = quotas.quotas(settings).get(namespace, {})
-            used = quotas.reached(settings).get(namespace, {})
-            found = {one: quotas.refusal(namespace, limits, used, (one,)) for one in used}
-            self._reached = {one: refused.text for one, refused in found.items() if refused is not None}
-        if kind in self._reached:
-            note_quota(self._audit, CALLER.get(), self._reached[kind])
+        if settings is not self._cached_settings:
+            self._cached_settings = settings
+            limits = quotas.read_quotas(settings).get(namespace, {})
+            used = quotas.read_reached_quotas(settings).get(namespace, {})
+            refusals = {quota: quotas.find_quota_error(namespace, limits, used, (quota,)) for quota in used}
+            self._quota_refusals = {
+                quota: refused.text for quota, refused in refusals.items() if refused is not None
+            }
+        if kind in self._quota_refusals:
+            audit_quota_refusal(self._audit, CALLER.get(), self._quota_refusals[kind])
             raise refusal(TOO_MANY_REQUESTS)
 
 

@@ -28,7 +28,7 @@ from quorate.shards.frontends.grpc.calls import Malformed
 from quorate.shards.frontends.grpc.link import FAILED, Link
 from quorate.shards.frontends.grpc.wire.connection import Call
 from quorate.shards.frontends.grpc.wire.status import Status
-from quorate.shards.runtime.process.faults import ends_node, faults
+from quorate.shards.runtime.process.faults import faults, is_fatal
 
 if TYPE_CHECKING:
     from quorate.router.client.driver import ClientDriver, Soon
@@ -43,24 +43,24 @@ _ENTRY: Final = struct.Struct(HEAD.format + "I")
 # --- Messages ---------------------------------------------------------------------------------------------
 
 
-def read_put(message: bytes) -> bytes | None:
+def parse_simple_put(message: bytes) -> bytes | None:
     """Converts a ``PutRequest`` to an encoded transaction. Returns None unless the request has only a key, a
     value and a lease."""
     key = value = b""
-    lease, at, end = 0, 0, len(message)
-    while at < end:
-        tag = message[at]
-        number, at = read_varint(message, at + 1)
+    lease, offset, end = 0, 0, len(message)
+    while offset < end:
+        tag = message[offset]
+        number, offset = read_varint(message, offset + 1)
         if tag == 0x18:
             lease = number - (1 << 64) if number >> 63 else number
             continue
-        start, at = at, at + number
-        if at > end:
+        start, offset = offset, offset + number
+        if offset > end:
             return None
         if tag == 0x0A:
-            key = message[start:at]
+            key = message[start:offset]
         elif tag == 0x12:
-            value = message[start:at]
+            value = message[start:offset]
         else:
             return None
     return encode_put(key, value, lease)
@@ -69,24 +69,24 @@ def read_put(message: bytes) -> bytes | None:
 _FLAGS: Final = {0x40: EtcdFlag.KEYS_ONLY, 0x48: EtcdFlag.COUNT_ONLY}
 
 
-def read_range(message: bytes) -> tuple[bytes, bool] | None:
+def parse_simple_range(message: bytes) -> tuple[bytes, bool] | None:
     """Converts a ``RangeRequest`` to an encoded range query, and also returns whether a stale (serializable)
     read is allowed. Returns None if the request has a limit, a sort order or a filter, or has no key."""
     key = range_end = b""
-    revision = flags = at = 0
+    revision = flags = offset = 0
     is_local = False
     end = len(message)
-    while at < end:
-        tag = message[at]
-        number, at = read_varint(message, at + 1)
+    while offset < end:
+        tag = message[offset]
+        number, offset = read_varint(message, offset + 1)
         if tag == 0x0A or tag == 0x12:
-            start, at = at, at + number
-            if at > end:
+            start, offset = offset, offset + number
+            if offset > end:
                 return None
             if tag == 0x0A:
-                key = message[start:at]
+                key = message[start:offset]
             else:
-                range_end = message[start:at]
+                range_end = message[start:offset]
         elif tag == 0x20 and number <= INT_MAX:
             revision = number
         elif tag == 0x38:
@@ -98,20 +98,20 @@ def read_range(message: bytes) -> tuple[bytes, bool] | None:
     return (encode_range(EtcdRange(key, range_end, revision, 0, flags)), is_local) if key else None
 
 
-def entries_of(page: bytes, at: int) -> list[bytes]:
-    """Encodes the entries in ``page``, starting at ``at``, as the ``kvs`` fields of a ``RangeResponse``.
+def encode_page_entries(page: bytes, offset: int) -> list[bytes]:
+    """Encodes the entries in ``page``, starting at ``offset``, as the ``kvs`` fields of a ``RangeResponse``.
     Returns the pieces to concatenate."""
     parts: list[bytes] = []
     end = len(page)
-    while at < end:
-        mod, create, version, lease, size = _ENTRY.unpack_from(page, at)
-        key_at = at + _ENTRY.size
-        value_at = key_at + size + 4
-        at = value_at + U32.unpack_from(page, value_at - 4)[0]
+    while offset < end:
+        mod, create, version, lease, size = _ENTRY.unpack_from(page, offset)
+        key_offset = offset + _ENTRY.size
+        value_offset = key_offset + size + 4
+        offset = value_offset + U32.unpack_from(page, value_offset - 4)[0]
         entry = [
             b"\x0a",
             varint(size),
-            page[key_at : value_at - 4],
+            page[key_offset : value_offset - 4],
             b"\x10",
             varint(create),
             b"\x18",
@@ -119,8 +119,8 @@ def entries_of(page: bytes, at: int) -> list[bytes]:
             b"\x20",
             varint(version),
         ]
-        if at > value_at:
-            entry += (b"\x2a", varint(at - value_at), page[value_at:at])
+        if offset > value_offset:
+            entry += (b"\x2a", varint(offset - value_offset), page[value_offset:offset])
         if lease:
             entry += (b"\x30", varint(lease))
         data = b"".join(entry)
@@ -144,9 +144,9 @@ class _DirectCall:
         self.begun_ms: Final = begun_ms
         self.asked: Asked | None = None
 
-    def answered(self, asked: Asked) -> None:
+    def on_answer(self, asked: Asked) -> None:
         """Passes the cluster's answer on to the etcd client."""
-        self.calls.answered(self, asked)
+        self.calls.on_answer(self, asked)
 
     def cancel(self) -> None:
         """Cancels the call, because the etcd client no longer wants an answer."""
@@ -156,7 +156,17 @@ class _DirectCall:
 class DirectCalls:
     """Serves one caller's ``Put`` and ``Range`` calls with callbacks, without a task for each call."""
 
-    __slots__ = ("_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun")
+    __slots__ = (
+        "_core",
+        "_driver",
+        "_hand_to_task",
+        "_headers",
+        "_in_progress",
+        "_ref",
+        "_soon",
+        "_to_failure",
+        "started_count",
+    )
 
     def __init__(
         self,
@@ -168,24 +178,24 @@ class DirectCalls:
         leave: Callable[[Link, Call, bytes, bool], object],
     ) -> None:
         """``driver`` is the driver of the caller's client, and ``ref`` refers to the key space. ``soon`` is
-        ``Loop.soon``. ``explain`` converts an error to the failure that an etcd client expects. ``leave``
-        hands a call over to a task."""
+        ``Loop.call_soon``. ``explain`` converts an error to the failure that an etcd client expects.
+        ``leave`` hands a call over to a task."""
         self._driver: Final = driver
         self._core: Final[SessionCore] = driver.core
         self._ref: Final = ref
         self._headers: Final = headers
         self._soon: Final = soon
-        self._explain: Final = explain
-        self._leave: Final = leave
-        self._under_way: Final[dict[_DirectCall, None]] = {}
+        self._to_failure: Final = explain
+        self._hand_to_task: Final = leave
+        self._in_progress: Final[dict[_DirectCall, None]] = {}
         """The calls in progress, in the order in which they began."""
-        self.begun = 0
+        self.started_count = 0
         """The total number of calls started so far."""
 
     def put(self, link: Link, call: Call, message: bytes) -> bool:
         """Starts a ``Put``. Returns False if the request must be handled by a task instead."""
         try:
-            body = read_put(message)
+            body = parse_simple_put(message)
         except Malformed:
             return False
         if body is None:
@@ -195,97 +205,97 @@ class DirectCalls:
             asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
         except (Overloaded, TooLarge):  # Fall back to a task, which can wait for room or refuse the request.
             return False
-        self._follow(_DirectCall(self, link, call, message, now_ms), asked)
+        self._track(_DirectCall(self, link, call, message, now_ms), asked)
         return True
 
     def range(self, link: Link, call: Call, message: bytes) -> bool:
         """Starts a ``Range``. Returns False if the request must be handled by a task instead."""
         try:
-            found = read_range(message)
+            parsed = parse_simple_range(message)
         except Malformed:
             return False
-        if found is None:
+        if parsed is None:
             return False
-        body, is_local = found
+        body, is_local = parsed
         now_ms = self._driver.begin()
         level = SEQUENTIAL if is_local else None
         try:
             asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
         except (Overloaded, TooLarge):
             return False
-        self._follow(_DirectCall(self, link, call, message, now_ms), asked)
+        self._track(_DirectCall(self, link, call, message, now_ms), asked)
         return True
 
-    def _follow(self, begun: _DirectCall, asked: Asked) -> None:
-        begun.asked = asked
-        self._driver.follow(asked, begun.answered)
-        begun.call.cancel = begun.cancel
-        self._under_way[begun] = None
-        self.begun += 1
+    def _track(self, direct_call: _DirectCall, asked: Asked) -> None:
+        direct_call.asked = asked
+        self._driver.follow(asked, direct_call.on_answer)
+        direct_call.call.cancel = direct_call.cancel
+        self._in_progress[direct_call] = None
+        self.started_count += 1
 
-    def give_up(self, begun: _DirectCall) -> None:
+    def give_up(self, direct_call: _DirectCall) -> None:
         """Cancels a call, unless it has ended."""
-        asked = begun.asked
-        if self._end_call(begun) and asked is not None:
+        asked = direct_call.asked
+        if self._end_call(direct_call) and asked is not None:
             self._driver.give_up(asked)
 
-    def _end_call(self, begun: _DirectCall) -> bool:
+    def _end_call(self, direct_call: _DirectCall) -> bool:
         """Stops tracking a call. Returns False if the call had already ended."""
         # Both attributes refer to methods of this call. Break these reference cycles, or they would keep the
         # garbage collector busy.
-        begun.asked = begun.call.cancel = None
-        return self._under_way.pop(begun, 0) is None
+        direct_call.asked = direct_call.call.cancel = None
+        return self._in_progress.pop(direct_call, 0) is None
 
     @property
     def is_busy(self) -> bool:
         """Whether any call is in progress."""
-        return bool(self._under_way)
+        return bool(self._in_progress)
 
-    def end_late(self, begun_by_ms: int, error: Exception) -> None:
+    def fail_overdue(self, begun_by_ms: int, error: Exception) -> None:
         """Fails with ``error`` all calls that began at or before ``begun_by_ms``."""
-        failure = self._explain(error)
-        for begun in list(self._under_way):
-            if begun.begun_ms > begun_by_ms:
+        failure = self._to_failure(error)
+        for direct_call in list(self._in_progress):
+            if direct_call.begun_ms > begun_by_ms:
                 break
-            self.give_up(begun)
-            begun.link.connection.fail(begun.call, failure.code, failure.text, failure.trailers)
-            begun.link.flush()
+            self.give_up(direct_call)
+            direct_call.link.connection.fail(direct_call.call, failure.code, failure.text, failure.trailers)
+            direct_call.link.flush()
 
     # --- Answers ------------------------------------------------------------------------------------------
 
-    def answered(self, begun: _DirectCall, asked: Asked) -> None:
+    def on_answer(self, direct_call: _DirectCall, asked: Asked) -> None:
         """Handles the cluster's answer to a call, and replies to the etcd client."""
-        self._end_call(begun)
-        link, call = begun.link, begun.call
+        self._end_call(direct_call)
+        link, call = direct_call.link, direct_call.call
         try:
-            self._answer(begun, asked)
+            self._answer(direct_call, asked)
         except Exception as error:
-            if ends_node(error):
+            if is_fatal(error):
                 raise
             faults.note(f"the call {call.path.decode('latin-1')}", error)
             link.connection.fail(call, Status.INTERNAL, FAILED)
         if not self._soon(link.push):
             link.flush()
 
-    def _answer(self, begun: _DirectCall, asked: Asked) -> None:
-        link, call, answer = begun.link, begun.call, asked.answer
+    def _answer(self, direct_call: _DirectCall, asked: Asked) -> None:
+        link, call, answer = direct_call.link, direct_call.call, asked.answer
         if asked.error is not None and not is_overload(asked.error):
-            failure = self._explain(asked.error)
+            failure = self._to_failure(asked.error)
             link.connection.fail(call, failure.code, failure.text, failure.trailers)
             return
         if asked.error is not None or answer is None or answer.code != Code.OK:
-            self._leave(link, call, begun.message, True)
+            self._hand_to_task(link, call, direct_call.message, True)
             return
         result = answer.result
         header = self._headers.encode(U64.unpack_from(result)[0])
         if asked.kind == CallKind.COMMAND:
             link.connection.answer(call, b"".join((b"\x0a", varint(len(header)), header)))
             return
-        count, more = PAGE.unpack_from(result, U64.size)
-        if more:
-            self._leave(link, call, begun.message, True)
+        count, has_more = PAGE.unpack_from(result, U64.size)
+        if has_more:
+            self._hand_to_task(link, call, direct_call.message, True)
             return
-        parts = [b"\x0a", varint(len(header)), header, *entries_of(result, U64.size + PAGE.size)]
+        parts = [b"\x0a", varint(len(header)), header, *encode_page_entries(result, U64.size + PAGE.size)]
         if count:
             parts += (b"\x20", varint(count))
         link.connection.answer(call, b"".join(parts))

@@ -12,14 +12,14 @@ from typing import Final, Protocol
 
 import trio
 
-from quorate.shards.frontends.etcd.local_view import ASK_S
+from quorate.shards.frontends.etcd.local_view import LEADER_QUERY_TIMEOUT_S
 from quorate.shards.frontends.etcd.wire.refusals import TIMED_OUT, with_cause
 from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.methods import Exchange, Streaming, Unary
 from quorate.shards.frontends.grpc.wire.status import Status
 
 NO_LEADER: Final = "etcdserver: no leader"
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 REFUSE_S: Final = 0.5
 """New calls are refused once there has been no leader for this many seconds. Until then they wait, because
 even a healthy group is briefly without a leader whenever its leadership moves."""
@@ -42,7 +42,7 @@ class Group(Protocol):
         """Returns an error text that names the group if it has no leader, and otherwise an empty string."""
 
 
-class Leaders:
+class LeaderMonitor:
     """Monitors whether a key space has a leader, and fails the calls that require a leader while it has
     none."""
 
@@ -52,7 +52,7 @@ class Leaders:
         self._absent_s = 0.0
         """The seconds for which there has been no leader. Time during which this process was paused does not
         count."""
-        self._last = 0
+        self._last_leader = 0
         self.changes = 0
         """The number of leader changes that this node has seen."""
 
@@ -62,65 +62,67 @@ class Leaders:
         returns whether it sent a query."""
         while True:
             began_s, patience = trio.current_time(), self._group.patience()
-            waited_s = min(ASK_S * patience, trio.current_time() - began_s) if await ask() else 0.0
+            waited_s = (
+                min(LEADER_QUERY_TIMEOUT_S * patience, trio.current_time() - began_s) if await ask() else 0.0
+            )
             leader = self._group.leader()
-            self._absent_s = 0.0 if leader else self._absent_s + waited_s + LOOK_S
-            if leader and leader != self._last:
-                self._last = leader
+            self._absent_s = 0.0 if leader else self._absent_s + waited_s + POLL_S
+            if leader and leader != self._last_leader:
+                self._last_leader = leader
                 self.changes += 1
             if self._absent_s > END_S * patience:
                 for scope in self._streams:
                     scope.cancel()
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
-    async def _require(self) -> None:
+    async def _require_leader(self) -> None:
         """Waits briefly for a leader. Raises Failure if there is still none."""
         longest_s = REFUSE_S * self._group.patience()
         until_s = trio.current_time() + longest_s
         while not self._group.leader():
             if self._absent_s > longest_s or trio.current_time() >= until_s:
-                raise no_leader()
+                raise no_leader_failure()
             await trio.sleep(_PAUSE_S)
 
-    def explained(self, failure: Failure) -> Failure:
+    def add_outage_cause(self, failure: Failure) -> Failure:
         """Returns ``failure`` with a trailer that names the leaderless group, if the lack of a leader may
         have caused it. Otherwise returns it unchanged."""
-        may_be_due = failure.trailers is None and failure.text.startswith((TIMED_OUT, NO_LEADER))
-        outage = self._group.outage() if may_be_due else ""
+        may_lack_leader = failure.trailers is None and failure.text.startswith((TIMED_OUT, NO_LEADER))
+        outage = self._group.outage() if may_lack_leader else ""
         return with_cause(failure, outage) if outage else failure
 
     @contextmanager
-    def _explaining(self) -> Iterator[None]:
+    def _explain_failures(self) -> Iterator[None]:
         try:
             yield
         except Exception as error:
             failure = failure_in(error)
-            if failure is None or (explained := self.explained(failure)) is failure:
+            if failure is None or (explained := self.add_outage_cause(failure)) is failure:
                 raise
             raise explained from None
 
-    def unary(self, method: Unary) -> Unary:
+    def wrap_unary(self, method: Unary) -> Unary:
         """Wraps a unary method so that, while there is no leader, it refuses callers that require one. A call
         that has begun is not interrupted, because its change may still take effect."""
 
         async def serve(peer: Peer, data: bytes) -> bytes:
-            with self._explaining():
+            with self._explain_failures():
                 if peer.needs_leader:
-                    await self._require()
+                    await self._require_leader()
                 return await method(peer, data)
 
         return serve
 
-    def streaming(self, method: Streaming) -> Streaming:
+    def wrap_streaming(self, method: Streaming) -> Streaming:
         """Wraps a streaming method so that, while there is no leader, it refuses callers that require one.
         Their open streams are also ended when the leader is lost."""
 
         async def serve(exchange: Exchange) -> None:
-            with self._explaining():
+            with self._explain_failures():
                 await (serve_with_leader if exchange.peer.needs_leader else method)(exchange)
 
         async def serve_with_leader(exchange: Exchange) -> None:
-            await self._require()
+            await self._require_leader()
             with trio.CancelScope() as scope:
                 self._streams.add(scope)
                 try:
@@ -128,11 +130,11 @@ class Leaders:
                 finally:
                     self._streams.remove(scope)
             if scope.cancelled_caught:
-                raise no_leader()
+                raise no_leader_failure()
 
         return serve
 
 
-def no_leader() -> Failure:
+def no_leader_failure() -> Failure:
     """Returns etcd's "no leader" failure, for a call that requires a leader while there is none."""
     return Failure(Status.UNAVAILABLE, NO_LEADER)

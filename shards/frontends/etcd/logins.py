@@ -30,7 +30,7 @@ from quorate.primitives.types.etcd.machine import EtcdMachine
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.guard import Subject
 from quorate.shards.engine.access.standing import Cause, Denial, needs_user
-from quorate.shards.frontends.etcd.space import NAME, REQUEST_S
+from quorate.shards.frontends.etcd.space import NAME, REQUEST_TIMEOUT_S
 from quorate.shards.frontends.etcd.wire.refusals import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
@@ -54,7 +54,7 @@ before the cluster has formed."""
 _TEXTS: Final = {Cause.ANONYMOUS: NO_USER, Cause.TOKEN: BAD_TOKEN, Cause.NO_NEWS: TIMED_OUT}
 
 
-def translated(denial: Denial) -> Failure:
+def translate_denial(denial: Denial) -> Failure:
     """Converts a denial by the gate to a failure with etcd's exact error text, which etcd clients match
     on."""
     failure = refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
@@ -68,44 +68,46 @@ class Logins:
     def __init__(self, gate: Gate, namespace: str) -> None:
         self._gate: Final = gate
         scope = "the key space" + (f" of the namespace {namespace!r}" if namespace else "")
-        self.reading: Final = Need("etcd call", Right.READ, Subject(namespace, EtcdMachine.TYPE, NAME), scope)
+        self.read_need: Final = Need(
+            "etcd call", Right.READ, Subject(namespace, EtcdMachine.TYPE, NAME), scope
+        )
         self.unauthenticated_calls = 0
         """The number of calls that were refused because the gate could not identify their callers."""
 
-    def are_needed(self, peer: Peer) -> bool:
+    def is_login_required(self, peer: Peer) -> bool:
         """Whether a caller has to log in: access control is on, or its token replaces a certificate."""
         return needs_user(self._gate.access(), peer.caller)
 
-    def reader(self, peer: Peer) -> Caller | None:
+    def find_permitted_reader(self, peer: Peer) -> Caller | None:
         """Returns the caller if the gate can confirm, without waiting, that it may read the key space.
         Otherwise returns None."""
-        caller = self._known(peer)
+        caller = self._identify_locally(peer)
         return caller if caller is not None and self.may_read(caller) else None
 
-    def _known(self, peer: Peer, *, is_local: bool = False) -> Caller | None:
+    def _identify_locally(self, peer: Peer, *, is_local: bool = False) -> Caller | None:
         if not is_local and self._gate.is_unsure(peer.caller):
             return None
         # Clients keep sending their login token after access control is switched off, so no token is refused
         # then. A valid token is still used, so that the client's calls continue when access control is
         # switched on again.
-        is_optional = not self.are_needed(peer)
+        is_optional = not self.is_login_required(peer)
         if is_optional and not peer.token:
             return peer.caller
-        found = self._gate.look(peer.caller, peer.token, needs_news=not is_optional)
-        return found if isinstance(found, Caller) else peer.caller if is_optional else None
+        verdict = self._gate.look(peer.caller, peer.token, needs_news=not is_optional)
+        return verdict if isinstance(verdict, Caller) else peer.caller if is_optional else None
 
     def may_read(self, caller: Caller) -> bool:
         """Whether an identified caller may read the key space now."""
-        return self._gate.denial(caller, self.reading) is None
+        return self._gate.find_denial(caller, self.read_need) is None
 
-    async def caller(
+    async def authorize(
         self, peer: Peer, need: Need, *, is_stream: bool = False, is_local: bool = False
     ) -> Caller:
         """Identifies the caller, checks that it has the right ``need``, and returns it. For a stream, this
         waits through an outage without a timeout. ``is_local`` says that the call needs no other node, so
         this node's possibly stale list of users is enough."""
-        caller = self._known(peer, is_local=is_local)
-        due_s = math.inf if is_stream else trio.current_time() + (0 if is_local else REQUEST_S)
+        caller = self._identify_locally(peer, is_local=is_local)
+        due_s = math.inf if is_stream else trio.current_time() + (0 if is_local else REQUEST_TIMEOUT_S)
         while caller is None:
             try:
                 caller = await self._gate.identify(peer.caller, peer.token, needs_news=not is_local)
@@ -113,51 +115,51 @@ class Logins:
                 # If other nodes know the users already, the client should not wait for this one.
                 may_wait = trio.current_time() < due_s and not self._gate.has_missed_users
                 if denied.denial.cause != Cause.NO_NEWS or not may_wait:
-                    raise self._failure(denied) from None
+                    raise self._count_and_translate(denied) from None
                 await trio.sleep(_PAUSE_S)
-                caller = self._known(peer, is_local=is_local)
+                caller = self._identify_locally(peer, is_local=is_local)
         try:
             self._gate.require(caller, need, needs_news=not is_local)
         except Denied as denied:
-            raise self._failure(denied) from None
+            raise self._count_and_translate(denied) from None
         return caller
 
     async def log_in(self, peer: Peer, name: str, password: str) -> Caller:
         """Checks that ``password`` is a valid token of the user ``name``, and returns the authenticated
         caller."""
-        if not self.are_needed(peer):
+        if not self.is_login_required(peer):
             raise refusal(AUTH_NOT_ENABLED)
-        found = await self._gate.decide(peer.caller, password, needs_news=False)
-        if isinstance(found, Caller) and found.token and found.user == name:
-            return found
-        if isinstance(found, Denial) and found.cause == Cause.NO_NEWS:
-            raise translated(found)
+        verdict = await self._gate.decide(peer.caller, password, needs_news=False)
+        if isinstance(verdict, Caller) and verdict.token and verdict.user == name:
+            return verdict
+        if isinstance(verdict, Denial) and verdict.cause == Cause.NO_NEWS:
+            raise translate_denial(verdict)
         # Keep an unknown user name out of the audit log: it may be a secret that was typed in the wrong
         # place.
-        named = peer.caller._replace(user=name) if name in self._gate.access().users else peer.caller
-        self._gate.refuse(named, Denial(Cause.TOKEN, AUTH_FAILED))
+        audited_caller = peer.caller._replace(user=name) if name in self._gate.access().users else peer.caller
+        self._gate.refuse(audited_caller, Denial(Cause.TOKEN, AUTH_FAILED))
         self.unauthenticated_calls += 1
         raise refusal(AUTH_FAILED)
 
     @contextmanager
-    def kept(self, caller: Caller, need: Need) -> Iterator[None]:
+    def while_permitted(self, caller: Caller, need: Need) -> Iterator[None]:
         """A context manager for a stream or a waiting call. It ends the block with Failure when the caller
         loses the right ``need``."""
         try:
-            with self._gate.kept(caller, need):
+            with self._gate.while_permitted(caller, need):
                 yield
         except Denied as denied:
             if denied.denial.cause == Cause.ANONYMOUS:  # Clients retry after this status, and then log in.
                 raise Failure(Status.UNAVAILABLE, LOG_IN) from None
-            raise translated(denied.denial) from None
+            raise translate_denial(denied.denial) from None
 
-    def explained(self, caller: Caller, failure: Failure) -> Failure:
+    def explain_denial(self, caller: Caller, failure: Failure) -> Failure:
         """Returns ``failure``, or the actual reason if it is a permission error and the gate no longer admits
         the caller. The engine only says that the call is not permitted, and clients log in again only if they
         learn why."""
-        denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
-        return translated(denial) if denial is not None else failure
+        denial = self._gate.find_denial(caller) if failure.code == Status.PERMISSION_DENIED else None
+        return translate_denial(denial) if denial is not None else failure
 
-    def _failure(self, denied: Denied) -> Failure:
+    def _count_and_translate(self, denied: Denied) -> Failure:
         self.unauthenticated_calls += denied.denial.cause in (Cause.ANONYMOUS, Cause.TOKEN)
-        return translated(denied.denial)
+        return translate_denial(denied.denial)

@@ -15,21 +15,21 @@ from typing import Any, Final, NoReturn
 
 import trio
 
-from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.dialing import format_os_error, set_dead_peer_timeout
 from quorate.router.links.network import Poller, host_of
 from quorate.shards.logs import log
-from quorate.shards.runtime.process.faults import Contained
-from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+from quorate.shards.runtime.process.faults import ErrorBoundary
+from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
-_WHAT: Final = "accepting a connection"
-AT_ONCE: Final = 16
+_ACTIVITY: Final = "accepting a connection"
+ACCEPT_BATCH_MAX: Final = 16
 """The maximum number of connections that are accepted before the node does other work. A busy node starts a
 round only every ``INTERVAL_MAX_S`` of ``shards/runtime/process/round_pacing.py``, and must take in the
 clients of a node that stops."""
 PAUSE_S: Final = 0.1
 """The seconds to wait before retrying when ``accept`` fails, usually because the process is out of file
 descriptors."""
-_UNSENT: Final[int | None] = getattr(socket, "TCP_NOTSENT_LOWAT", None)
+_TCP_NOTSENT_LOWAT: Final[int | None] = getattr(socket, "TCP_NOTSENT_LOWAT", None)
 _UNSENT_BYTES: Final = 16 * 1024
 """A socket accepts no more data while this many bytes are waiting to be sent. trio's streams use the same
 limit."""
@@ -79,27 +79,27 @@ async def accept_all(listener: trio.abc.Listener[Any], poller: Poller | None, ac
     listener come as :class:`AcceptedStream`, else as the listener's own streams."""
     async with listener:
         if poller is not None and isinstance(listener, trio.SocketListener):
-            with _copy(listener) as raw:
+            with _duplicate_socket(listener) as raw:
                 while True:
-                    await _pause(await _accept_polled(raw, poller, accept))
+                    await _warn_and_pause(await _accept_polled(raw, poller, accept))
         while True:
             try:
                 stream = await listener.accept()
             except OSError as error:
-                await _pause(error)
+                await _warn_and_pause(error)
             else:
-                with Contained(_WHAT, stream.socket.close):
-                    limit_silence(stream)
+                with ErrorBoundary(_ACTIVITY, stream.socket.close):
+                    set_dead_peer_timeout(stream)
                     accept(stream, host_of(stream))
 
 
-async def _pause(error: OSError) -> None:
-    log.warning("client connections cannot be accepted now", reason=plain_reason(error))
+async def _warn_and_pause(error: OSError) -> None:
+    log.warning("client connections cannot be accepted now", reason=format_os_error(error))
     await trio.sleep(PAUSE_S)
 
 
 @contextmanager
-def _copy(listener: trio.SocketListener) -> Iterator[socket.socket]:
+def _duplicate_socket(listener: trio.SocketListener) -> Iterator[socket.socket]:
     """Yields a duplicate of the listening socket, as a non-blocking standard library socket."""
     raw = socket.socket(fileno=os.dup(listener.socket.fileno()))
     close_in_children(raw.close)
@@ -107,7 +107,7 @@ def _copy(listener: trio.SocketListener) -> Iterator[socket.socket]:
         raw.setblocking(False)
         yield raw
     finally:
-        keep_in_children(raw.close)
+        cancel_close_in_children(raw.close)
         raw.close()
 
 
@@ -117,8 +117,8 @@ async def _accept_polled(raw: socket.socket, poller: Poller, accept: Accept) -> 
     failed = trio.Event()
     errors: list[OSError] = []
 
-    def arrived() -> None:
-        for _ in range(AT_ONCE):
+    def on_readable() -> None:
+        for _ in range(ACCEPT_BATCH_MAX):
             try:
                 accepted, address = raw.accept()
             except BlockingIOError:
@@ -128,16 +128,16 @@ async def _accept_polled(raw: socket.socket, poller: Poller, accept: Accept) -> 
                 failed.set()
                 poller.forget(raw.fileno())
                 return
-            with Contained(_WHAT, accepted.close):
+            with ErrorBoundary(_ACTIVITY, accepted.close):
                 accepted.setblocking(False)
                 with suppress(OSError):  # May fail if the client has already disconnected.
                     accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    if _UNSENT is not None:
-                        accepted.setsockopt(socket.IPPROTO_TCP, _UNSENT, _UNSENT_BYTES)
-                limit_silence(accepted)
+                    if _TCP_NOTSENT_LOWAT is not None:
+                        accepted.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+                set_dead_peer_timeout(accepted)
                 accept(AcceptedStream(accepted), str(address[0]))
 
-    poller.watch(raw.fileno(), arrived)
+    poller.watch(raw.fileno(), on_readable)
     try:
         await failed.wait()
     finally:

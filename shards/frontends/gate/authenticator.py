@@ -19,10 +19,10 @@ from typing import Final
 
 import trio
 
-from quorate.router.tokens import fingerprint_in, fingerprint_of, split_token
+from quorate.router.tokens import extract_fingerprint, fingerprint_of, split_token
 from quorate.shards.replica.system.access import Access, Token
 
-REMEMBERED_MAX: Final = 10_000
+FINGERPRINTS_MAX: Final = 10_000
 
 
 class Authenticator:
@@ -39,49 +39,49 @@ class Authenticator:
         """Whether the token with this id has expired, by this host's clock."""
         return self.access().has_expired(id, time.time())
 
-    def recall(self, text: str) -> Token | None:
+    def match_token(self, text: str) -> Token | None:
         """Returns the token that ``text`` presents the correct secret for, even if it has expired. Returns
-        None if there is none, or if the token still needs its argon2 check (see :meth:`is_slow`)."""
+        None if there is none, or if the token still needs its argon2 check (see :meth:`needs_slow_check`)."""
         id, secret = split_token(text)
         token = self.access().tokens.get(id)
-        fits = token is not None and hmac.compare_digest(self._fingerprint(token), fingerprint_of(secret))
-        return token if fits else None
+        is_match = token is not None and hmac.compare_digest(self._fingerprint(token), fingerprint_of(secret))
+        return token if is_match else None
 
-    def is_slow(self, text: str) -> bool:
-        """Whether the token in ``text`` needs the slow argon2 check of :meth:`learn` before :meth:`recall`
-        can match it. False for an expired token, which is not worth checking."""
+    def needs_slow_check(self, text: str) -> bool:
+        """Whether the token in ``text`` needs the slow argon2 check of :meth:`run_slow_check` before
+        :meth:`match_token` can match it. False for an expired token, which is not worth checking."""
         token = self.access().tokens.get(split_token(text)[0])
         return token is not None and not self._fingerprint(token) and not self.has_expired(token.id)
 
-    async def learn(self, text: str, address: str) -> None:
+    async def run_slow_check(self, text: str, address: str) -> None:
         """If the token in ``text`` needs it, checks its secret with argon2, and caches the fingerprint if it
         is correct. ``address`` is the caller's address, for fair queuing."""
-        if not self.is_slow(text):
+        if not self.needs_slow_check(text):
             return
         id, secret = split_token(text)
         # Three nested queues: by token and address, by token, and global. Each admits one check at a time to
         # the next, so the global queue has at most one check per token.
-        async with self._turn((id, address)), self._turn(id), self._turn(None):
-            if self.is_slow(text):  # An earlier check in the queue may have cached it.
+        async with self._take_turn((id, address)), self._take_turn(id), self._take_turn(None):
+            if self.needs_slow_check(text):  # An earlier check in the queue may have cached it.
                 stored = self.access().tokens[id].hash
                 if await trio.to_thread.run_sync(_verify, stored, secret):
                     self._remember(stored, fingerprint_of(secret))
 
     def _fingerprint(self, token: Token) -> bytes:
         """The fingerprint of the token's secret; empty if the node does not know it yet."""
-        found = self._fingerprints.get(token.hash)
-        if found is None:
-            found = fingerprint_in(token.hash)
-            self._remember(token.hash, found)
-        return found
+        fingerprint = self._fingerprints.get(token.hash)
+        if fingerprint is None:
+            fingerprint = extract_fingerprint(token.hash)
+            self._remember(token.hash, fingerprint)
+        return fingerprint
 
     def _remember(self, stored: str, fingerprint: bytes) -> None:
-        if len(self._fingerprints) >= REMEMBERED_MAX:
+        if len(self._fingerprints) >= FINGERPRINTS_MAX:
             self._fingerprints.clear()
         self._fingerprints[stored] = fingerprint
 
     @asynccontextmanager
-    async def _turn(self, key: Hashable) -> AsyncIterator[None]:
+    async def _take_turn(self, key: Hashable) -> AsyncIterator[None]:
         """A context manager that runs blocks with the same ``key`` one at a time, in order of arrival."""
         queue = self._queues.setdefault(key, trio.Lock())
         try:

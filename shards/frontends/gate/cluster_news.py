@@ -23,11 +23,11 @@ from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SlotId
 from quorate.primitives.wire.records import Query, Read, Type, encode_query
 from quorate.shards.replica.system.timing import Timing
 
-PATIENCE_S: Final = 1.0
+CATCH_UP_TIMEOUT_S: Final = 1.0
 """The seconds that a client waits for this node to catch up with group 0, with the default timing. After
 that, the client tries another node."""
 _PAUSE_S: Final = 0.02
-QUESTION: Final = encode_query(
+CATCH_UP_QUERY: Final = encode_query(
     Query(
         slot=SlotId(GROUP_SLOT),
         epoch=0,
@@ -60,59 +60,61 @@ class ClusterNews:
         self._ask: Final = ask
         self._wake: Final = wake
         self._timing: Final = timing
-        self._asked = self._answered = 0
+        self._last_query = self._last_confirmed = 0
         """The serial numbers of the last query that was sent, and of the last query that succeeded."""
         self._is_asking = False
         self._waiting: Final = trio.lowlevel.ParkingLot()
-        self.have_come = False
+        self.has_caught_up = False
         """Whether the node has caught up with the leader of group 0 at least once since it started."""
         self.is_starting = True
         """Whether the node has only just started, so that running peers may not have connected yet."""
-        self.are_required = False
+        self.is_catch_up_required = False
         """Whether a peer has connected without saying that access control is off."""
 
     @property
-    def are_needed(self) -> bool:
+    def must_catch_up(self) -> bool:
         """Whether the node must catch up with group 0 before it serves clients, because access control may be
         on without its knowledge."""
-        return not self.have_come and (self.is_starting or self.are_required or self._timing() is None)
+        return not self.has_caught_up and (
+            self.is_starting or self.is_catch_up_required or self._timing() is None
+        )
 
     async def catch_up(self) -> bool:
         """Waits until this node has applied everything that group 0 committed before this call. Returns False
         if that cannot be confirmed in time."""
-        timing, wanted = self._timing(), self._asked + 1
+        timing, wanted = self._timing(), self._last_query + 1
         if timing is None:
             return True
         try:
-            with trio.move_on_after(PATIENCE_S * timing.patience):
-                while self._answered < wanted:
+            with trio.move_on_after(CATCH_UP_TIMEOUT_S * timing.timeout_scale):
+                while self._last_confirmed < wanted:
                     await (self._waiting.park() if self._is_asking else self._ask_once())
         finally:
             if not self._is_asking:
                 self._waiting.unpark()  # The next caller asks now.
-        return self._answered >= wanted
+        return self._last_confirmed >= wanted
 
-    def ask_ahead(self, done: Callable[[], object] = lambda: None) -> None:
+    def send_query(self, done: Callable[[], object] = lambda: None) -> None:
         """Sends the catch-up query to group 0 without waiting. ``done`` is called when the answer arrives,
         whether or not the query succeeded."""
-        number = self._asked = self._asked + 1
+        number = self._last_query = self._last_query + 1
 
-        def take(code: int, result: bytes) -> None:
+        def on_answer(code: int, result: bytes) -> None:
             if code == Code.OK:  # Record success even if the caller has stopped waiting.
-                self.have_come, self._answered = True, max(self._answered, number)
+                self.has_caught_up, self._last_confirmed = True, max(self._last_confirmed, number)
                 self._waiting.unpark_all()
             done()
 
-        self._ask(QUESTION, take)
+        self._ask(CATCH_UP_QUERY, on_answer)
         self._wake()
 
     async def _ask_once(self) -> None:
-        answered, before = trio.Event(), self._answered
+        answered, confirmed_before = trio.Event(), self._last_confirmed
         self._is_asking = True
         try:
-            self.ask_ahead(answered.set)
+            self.send_query(answered.set)
             await answered.wait()
-            if self._answered == before:
+            if self._last_confirmed == confirmed_before:
                 await trio.sleep(_PAUSE_S)
         finally:
             self._is_asking = False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorate.router.addresses import counted_host
+from quorate.router.addresses import connection_count_key
 from quorate.shards.engine.access.audit import Caller
 
 GREETING_S: Final = 5.0
@@ -39,10 +39,10 @@ class ClientLimits(NamedTuple):
     def share(self, limit: int | None) -> int | None:
         """Returns how many connections an address or a user with the limit ``limit`` may have when in-process
         clients are counted too: at least the default share. Returns None if there is no limit."""
-        return None if limit is None else max(limit, usual_share(self.all))
+        return None if limit is None else max(limit, default_share(self.all))
 
 
-def usual_share(connections: int) -> int:
+def default_share(connections: int) -> int:
     """Returns how many of a port's ``connections`` one address or user may have by default: nine tenths."""
     return connections - connections // 10
 
@@ -52,9 +52,9 @@ class ConnectionLimit:
 
     __slots__ = ("_counts", "most")
 
-    def __init__(self, most: int | None) -> None:
-        """``most`` is the maximum number of connections for each name, or None for no limit."""
-        self.most: Final = most
+    def __init__(self, limit: int | None) -> None:
+        """``limit`` is the maximum number of connections for each name, or None for no limit."""
+        self.most: Final = limit
         self._counts: dict[str, int] = {}
 
     def take(self, name: str) -> bool:
@@ -85,12 +85,16 @@ class SessionShares:
 
     def __init__(self, sessions: int, limits: ClientLimits) -> None:
         self._users, self._addresses = (
-            ConnectionLimit(limit and max(usual_share(sessions), sessions * limit // limits.all))
+            ConnectionLimit(limit and max(default_share(sessions), sessions * limit // limits.all))
             for limit in (limits.per_user, limits.per_address)
         )
 
     def _share_of(self, caller: Caller) -> tuple[ConnectionLimit, str]:
-        return (self._users, caller.user) if caller.user else (self._addresses, counted_host(caller.address))
+        return (
+            (self._users, caller.user)
+            if caller.user
+            else (self._addresses, connection_count_key(caller.address))
+        )
 
     def take(self, caller: Caller) -> str:
         """Counts another session for ``caller``, and returns an empty string. If the caller is at its limit,

@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 import trio
 
-from quorate.router.addresses import counted_host
+from quorate.router.addresses import connection_count_key
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.dialing import plain_reason
+from quorate.router.links.dialing import format_os_error
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import Poller, Transfer
 from quorate.router.links.tlslink import accept_secured
@@ -37,8 +37,8 @@ from quorate.shards.frontends.gate.connection_limits import (
 )
 from quorate.shards.frontends.gate.gate import Denied, Gate, Pass
 from quorate.shards.frontends.gate.refused_clients import RefusedClients
-from quorate.shards.frontends.gate.relayed import relayed_caller
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.frontends.gate.relayed import read_relayed_caller
+from quorate.shards.runtime.process.faults import ErrorBoundary
 from quorate.shards.runtime.process.listeners import Listeners
 
 _REVOKED: Final = Denial(Cause.CERTIFICATE, REVOKED)
@@ -46,7 +46,7 @@ _DISPLACED: Final = Denial(
     Cause.CROWDED, "the port has too many unauthenticated connections, and closes the oldest"
 )
 _NO_SPARES: Final = Denial(Cause.CROWDED, "the port has no room for spare connections")
-_CHECKS: Final = 5
+_CHECKS_PER_TIMEOUT: Final = 5
 """How many times per greeting timeout the door checks for connections that have exceeded it."""
 
 
@@ -59,15 +59,15 @@ class Visit:
         "end",
         "has_called",
         "is_greeted",
-        "sharer",
+        "share_owners",
         "shown",
         "since_s",
         "user",
         "wait",
     )
 
-    def __init__(self, shown: Caller, end: Callable[[Denial], object]) -> None:
-        self.shown = shown
+    def __init__(self, peer_identity: Caller, end: Callable[[Denial], object]) -> None:
+        self.shown = peer_identity
         """The caller as identified by the connection alone, without a token: its address and certificate."""
         self.end = end
         """A function that closes the connection, given the reason. Each port replaces it with one that also
@@ -76,7 +76,7 @@ class Visit:
         self.address = self.user = ""
         """The address and user whose connection limits this connection counts toward; each is empty if it is
         not counted."""
-        self.sharer = "", ""
+        self.share_owners = "", ""
         """The (address, user) whose shares of the port's connections this connection counts toward."""
         self.since_s = trio.current_time()
         self.is_greeted = False
@@ -128,14 +128,16 @@ class Door:
         share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
         self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
         self._spares: Final[dict[Visit, None]] = {}
-        most = limits.all // 8 if gate.relay_key else limits.all
-        self._lowest_limit: Final = min(most, limits.per_address or most, limits.per_user or most)
-        self._kept: Final[OrderedDict[Visit, int]] = OrderedDict()
+        total_limit = limits.all // 8 if gate.relay_key else limits.all
+        self._lowest_limit: Final = min(
+            total_limit, limits.per_address or total_limit, limits.per_user or total_limit
+        )
+        self._buffered: Final[OrderedDict[Visit, int]] = OrderedDict()
         """The bytes that the port buffers for each unauthenticated connection. Connections with none are left
         out."""
-        self._kept_bytes = 0
+        self._buffered_bytes = 0
         self._timer: Final = trio.lowlevel.ParkingLot()
-        gate.revocations.append(self._drop_revoked)
+        gate.revocation_callbacks.append(self._drop_revoked)
 
     @property
     def connections(self) -> int:
@@ -144,33 +146,33 @@ class Door:
 
     # --- The steps of a visit -------------------------------------------------------------------------
 
-    def enter(self, shown: Caller, end: Callable[[Denial], object]) -> Visit:
+    def enter(self, peer_identity: Caller, end: Callable[[Denial], object]) -> Visit:
         """Counts a new connection. Raises :class:`Denied` if there is no room."""
         if self._spares and len(self._visits) >= self._lowest_limit * 3 // 4:
             spare, _ = self._spares.popitem()
             self.leave(spare)
-            with Contained(f"closing a connection to {self._name}"):
+            with ErrorBoundary(f"closing a connection to {self._name}"):
                 spare.end(_NO_SPARES)
         if len(self._visits) >= self.limits.all and not self._make_room():
             denial = Denial(Cause.CROWDED, f"{self._name} already has {self.limits.all} clients")
             self.refused.note_over_limit(denial.text)
             raise Denied(denial)
-        visit = Visit(shown, end)
+        visit = Visit(peer_identity, end)
         self._visits[visit] = None
-        self.doubt(visit)
+        self.mark_unauthenticated(visit)
         return visit
 
     def count_address(self, visit: Visit) -> None:
         """Counts the connection toward its address's limit, which also makes :meth:`admit` apply the per-user
         limit. Clients inside the process skip this, since their callers are counted at another port. Raises
         :class:`Denied`."""
-        address = counted_host(visit.shown.address)
+        address = connection_count_key(visit.shown.address)
         while not self._addresses.take(address):
             if not self._make_room(address):
-                raise self._too_many(visit.shown, address, self._addresses)
+                raise self._refuse_over_limit(visit.shown, address, self._addresses)
         visit.address = address
 
-    def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
+    def record_certificate(self, visit: Visit, certificate: Certificate | None) -> str | None:
         """Records that the connection uses TLS, and the certificate that its client presented, if any.
         Returns why the connection must be refused, or None if it is accepted."""
         visit.certificate, visit.shown = certificate, visit.shown._replace(uses_tls=True)
@@ -181,36 +183,36 @@ class Door:
         return REVOKED if self._is_revoked(visit) else None
 
     async def decide(
-        self, visit: Visit, shown: Caller, token: str, *, needs_news: bool = True
+        self, visit: Visit, peer_identity: Caller, token: str, *, needs_news: bool = True
     ) -> Caller | Denial | None:
         """Authenticates the connection's caller with :meth:`Gate.decide`, and returns the caller or a denial.
         Returns None as soon as the connection is closed."""
         if visit in self._visits:
             with trio.CancelScope() as visit.wait:
-                found = await self.gate.decide(shown, token, needs_news=needs_news)
+                verdict = await self.gate.decide(peer_identity, token, needs_news=needs_news)
                 if visit in self._visits:
-                    return found
+                    return verdict
         return None
 
     def admit(
-        self, visit: Visit, caller: Caller, lapse: Callable[[Denial], object], *, needs_news: bool = True
+        self, visit: Visit, caller: Caller, on_revoked: Callable[[Denial], object], *, needs_news: bool = True
     ) -> None:
         """Marks the connection as authenticated for ``caller``, whom the gate has identified. If the caller
-        later loses access, the connection becomes unauthenticated again, and ``lapse`` is called. Raises
+        later loses access, the connection becomes unauthenticated again, and ``on_revoked`` is called. Raises
         :class:`Denied`."""
         if visit not in self._visits:
             raise Denied(_DISPLACED)
         if visit.address and caller.user != visit.user:
             if not self._users.take(caller.user):
-                raise self._too_many(caller, repr(caller.user), self._users)
+                raise self._refuse_over_limit(caller, repr(caller.user), self._users)
             self._users.release(visit.user)
             visit.user = caller.user
         self._take_shares(visit, caller)
-        self.gate.issue(visit, Pass(caller, None, partial(self._lapse, visit, lapse), needs_news))
-        self.weigh(visit, 0)
+        self.gate.issue(visit, Pass(caller, None, partial(self._on_revoked, visit, on_revoked), needs_news))
+        self.set_buffered_bytes(visit, 0)
         self._unauthenticated.pop(visit, None)
 
-    def take_spare(self, visit: Visit) -> None:
+    def mark_spare(self, visit: Visit) -> None:
         """Marks an admitted connection as spare: its client can do without it. Raises :class:`Denied` well
         before the door would start closing spare connections, so that they do not displace one another."""
         if len(self._visits) > self._lowest_limit // 2:
@@ -219,20 +221,20 @@ class Door:
 
     def _take_shares(self, visit: Visit, caller: Caller) -> None:
         self._release_shares(visit)
-        address = counted_host(caller.address)
+        address = connection_count_key(caller.address)
         if not self._address_shares.take(address):
-            raise self._too_many(caller, address, self._address_shares)
-        visit.sharer = address, ""
+            raise self._refuse_over_limit(caller, address, self._address_shares)
+        visit.share_owners = address, ""
         if not self._user_shares.take(caller.user):
-            raise self._too_many(caller, repr(caller.user), self._user_shares)
-        visit.sharer = address, caller.user
+            raise self._refuse_over_limit(caller, repr(caller.user), self._user_shares)
+        visit.share_owners = address, caller.user
 
     def _release_shares(self, visit: Visit) -> None:
-        self._address_shares.release(visit.sharer[0])
-        self._user_shares.release(visit.sharer[1])
-        visit.sharer = "", ""
+        self._address_shares.release(visit.share_owners[0])
+        self._user_shares.release(visit.share_owners[1])
+        visit.share_owners = "", ""
 
-    def doubt(self, visit: Visit) -> None:
+    def mark_unauthenticated(self, visit: Visit) -> None:
         """Marks a connection as unauthenticated, and puts it last in the order of eviction."""
         if visit not in self._visits:
             return
@@ -246,20 +248,20 @@ class Door:
             self._make_room()
         self._timer.unpark()
 
-    def weigh(self, visit: Visit, size: int) -> None:
+    def set_buffered_bytes(self, visit: Visit, size: int) -> None:
         """Records that the port now buffers ``size`` bytes for an unauthenticated connection. If the total is
         over the limit, closes unauthenticated connections, possibly this one."""
         if visit not in self._unauthenticated:
             return
-        self._kept_bytes += size - self._kept.get(visit, 0)
+        self._buffered_bytes += size - self._buffered.get(visit, 0)
         if size:
-            self._kept[visit] = size
+            self._buffered[visit] = size
         else:
-            self._kept.pop(visit, None)
+            self._buffered.pop(visit, None)
         if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has lapsed; closing others would not help.
             self.end(visit, _DISPLACED)
-        while self._kept_bytes > UNAUTHENTICATED_BYTES_MAX:
-            self.end(next(iter(self._kept)), _DISPLACED)
+        while self._buffered_bytes > UNAUTHENTICATED_BYTES_MAX:
+            self.end(next(iter(self._buffered)), _DISPLACED)
 
     def leave(self, visit: Visit) -> None:
         """Stops counting a connection that has closed. Calling it again has no effect."""
@@ -267,7 +269,7 @@ class Door:
             del self._visits[visit]
             self._spares.pop(visit, None)
             self._unauthenticated.pop(visit, None)
-            self._kept_bytes -= self._kept.pop(visit, 0)
+            self._buffered_bytes -= self._buffered.pop(visit, 0)
             self._addresses.release(visit.address)
             self._users.release(visit.user)
             self._release_shares(visit)
@@ -295,17 +297,17 @@ class Door:
             self.refused.note_failed(visit.shown.address, denial.text, visit.shown.user)
         else:
             self.refuse(visit, denial)
-        with Contained(f"closing a connection to {self._name}"):
+        with ErrorBoundary(f"closing a connection to {self._name}"):
             visit.end(denial)
 
-    def _too_many(self, caller: Caller, who: str, limit: ConnectionLimit) -> Denied:
-        text = f"{who} already has {limit.most} connections to {self._name}"
+    def _refuse_over_limit(self, caller: Caller, owner: str, limit: ConnectionLimit) -> Denied:
+        text = f"{owner} already has {limit.most} connections to {self._name}"
         self.refused.note_over_limit(text)
         return self.gate.refuse(caller, Denial(Cause.CROWDED, text))
 
-    def _lapse(self, visit: Visit, lapse: Callable[[Denial], object], denial: Denial) -> None:
-        self.doubt(visit)
-        lapse(denial)
+    def _on_revoked(self, visit: Visit, on_revoked: Callable[[Denial], object], denial: Denial) -> None:
+        self.mark_unauthenticated(visit)
+        on_revoked(denial)
 
     def _make_room(self, address: str = "") -> bool:
         """Closes the oldest unauthenticated connection, considering only those from ``address`` if it is
@@ -336,36 +338,36 @@ class Door:
             while True:
                 if not self._unauthenticated:
                     await self._timer.park()
-                await trio.sleep(self.greeting_s / _CHECKS)
-                self._end_late()
+                await trio.sleep(self.greeting_s / _CHECKS_PER_TIMEOUT)
+                self._close_overdue()
         raise AssertionError("only a cancellation ends the loop")
 
-    def _end_late(self) -> None:
+    def _close_overdue(self) -> None:
         due_s = trio.current_time() - self.greeting_s
-        old = [visit for visit in self._unauthenticated if visit.since_s <= due_s]
+        overdue = [visit for visit in self._unauthenticated if visit.since_s <= due_s]
         late = Denial(Cause.LATE, f"the client sent no greeting within {self.greeting_s:g} s")
-        for visit in old:
+        for visit in overdue:
             if not visit.is_greeted:
                 self.end(visit, late)
         # Only connections that have made a call are limited here. etcd clients keep a connection to each
         # node, even one that they never call, and would just redial.
-        for visit in [one for one in old if one.has_called][:-LINGERING_MAX]:
+        for visit in [one for one in overdue if one.has_called][:-LINGERING_MAX]:
             self.end(visit, _DISPLACED)
 
     def _accept(self, entrance: Entrance, nursery: trio.Nursery | None, stream: Any, host: str) -> None:
         """Handles a newly accepted connection. ``nursery`` runs its handshake; if it is None, no handshake is
         needed, and the connection is served without a task."""
         if nursery is None:
-            visit = self._entered(entrance, stream, host, lambda denial: stream.socket.close())
-            if visit is not None and self._is_counted(entrance, stream, visit):
+            visit = self._enter_or_turn_away(entrance, stream, host, lambda denial: stream.socket.close())
+            if visit is not None and self._count_or_turn_away(entrance, stream, visit):
                 entrance.serve(stream, entrance.transfer, visit)
             return
         scope = trio.CancelScope()
-        visit = self._entered(entrance, stream, host, lambda denial: scope.cancel())
+        visit = self._enter_or_turn_away(entrance, stream, host, lambda denial: scope.cancel())
         if visit is not None:
-            nursery.start_soon(self._shake_hands, entrance, stream, visit, scope)
+            nursery.start_soon(self._handshake_and_serve, entrance, stream, visit, scope)
 
-    def _entered(
+    def _enter_or_turn_away(
         self, entrance: Entrance, stream: Any, host: str, end: Callable[[Denial], object]
     ) -> Visit | None:
         try:
@@ -374,7 +376,7 @@ class Door:
             self._turn_away(entrance, stream, denied.denial)
             return None
 
-    def _is_counted(self, entrance: Entrance, stream: Any, visit: Visit) -> bool:
+    def _count_or_turn_away(self, entrance: Entrance, stream: Any, visit: Visit) -> bool:
         try:
             self.count_address(visit)
         except Denied as denied:
@@ -389,13 +391,13 @@ class Door:
             link.send(entrance.refusal(denial))
         link.close()
 
-    async def _shake_hands(
+    async def _handshake_and_serve(
         self, entrance: Entrance, stream: Any, visit: Visit, scope: trio.CancelScope
     ) -> None:
         is_served = False
         try:
-            with Contained(f"a connection to {self._name}"), scope:
-                transfer = await self._secured(entrance, stream, visit)
+            with ErrorBoundary(f"a connection to {self._name}"), scope:
+                transfer = await self._handshake(entrance, stream, visit)
                 if transfer is not None and visit in self._visits:
                     entrance.serve(stream, transfer, visit)
                     is_served = True
@@ -404,15 +406,15 @@ class Door:
                 self.leave(visit)
                 stream.socket.close()
 
-    async def _secured(self, entrance: Entrance, stream: Any, visit: Visit) -> Transfer | None:
+    async def _handshake(self, entrance: Entrance, stream: Any, visit: Visit) -> Transfer | None:
         """Reads a standby's relay label and performs the TLS handshake, as far as they apply, to learn the
         caller's address and certificate. Returns the ``Transfer`` for the connection, or None if it is
         refused or lost."""
         credentials, transfer = self.gate.credentials, entrance.transfer
         try:
             if self.gate.relay_key:
-                visit.shown = await relayed_caller(stream, visit.shown, self.gate.relay_key)
-            if visit not in self._visits or not self._is_counted(entrance, stream, visit):
+                visit.shown = await read_relayed_caller(stream, visit.shown, self.gate.relay_key)
+            if visit not in self._visits or not self._count_or_turn_away(entrance, stream, visit):
                 return None
             if credentials is not None:
                 transfer = await accept_secured(
@@ -422,10 +424,10 @@ class Door:
                     self.greeting_s,
                     accepts_tokens=True,
                     refused=lambda text: entrance.refusal(Denial(Cause.CERTIFICATE, text)),
-                    check=partial(self.certify, visit),
+                    check=partial(self.record_certificate, visit),
                     is_for_etcd=entrance.may_use_tls_1_2,
                 )
         except OSError as error:
-            self.refuse(visit, Denial(Cause.CERTIFICATE, plain_reason(error)))
+            self.refuse(visit, Denial(Cause.CERTIFICATE, format_os_error(error)))
             return None
         return transfer

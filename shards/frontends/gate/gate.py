@@ -18,21 +18,21 @@ from quorate.shards.engine.access.standing import (
     REMEDY,
     Cause,
     Denial,
-    denial_of,
+    find_denial,
     grants_of,
     needs_user,
 )
 from quorate.shards.frontends.gate.authenticator import Authenticator
 from quorate.shards.frontends.gate.cluster_news import ClusterNews
-from quorate.shards.replica.system.access import NO_ACCESS, RIGHTS, Access, right_for, right_for_all
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.replica.system.access import NO_ACCESS, RIGHT_NAMES, Access, cluster_wide_right, right_for
+from quorate.shards.runtime.process.faults import ErrorBoundary
 
 CHECK_S: Final = 1.0
 """How often the gate checks whether users, roles or tokens have changed."""
 START_S: Final = 2.0
 """The seconds that peers get to connect to a starting node before it serves clients. This only spares clients
 from getting a connection that would be closed as soon as a peer with access control connects."""
-MISSING_MAX: Final = 10_000
+UNKNOWN_TOKENS_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
     Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the current users"
 )
@@ -91,116 +91,136 @@ class Gate:
         self.audit: Final = audit or NoAudit()
         self.credentials: Final = credentials
         self.relay_key: Final = relay_key
-        self.revocations: Final[list[Callable[[], None]]] = []
+        self.revocation_callbacks: Final[list[Callable[[], None]]] = []
         """One callback for each port, which closes its connections whose certificates are revoked."""
         self._news: Final = news
         self._tokens: Final = Authenticator(access)
-        self._missing: Final[set[str]] = set()
+        self._unknown_token_ids: Final[set[str]] = set()
         """The token ids that were still unknown after catching up with group 0. Later calls with these ids do
         not trigger another catch-up."""
         self._passes: Final[dict[object, Pass]] = {}
-        self._missed_is_on: bool | None = None
+        self._peer_access_is_on: bool | None = None
         """None, unless a peer knows of a change to the users that this node has missed. In that case, whether
         access control is on at that peer."""
 
     # --- Who a caller is ------------------------------------------------------------------------------
 
-    def look(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial | None:
+    def look(self, peer_identity: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial | None:
         """Authenticates a caller without waiting. Returns the caller, a denial, or None if the decision needs
-        :meth:`decide`. ``shown`` has the connection's address and certificate. If ``needs_news`` is False,
-        the node may rely on the users that it knows, without confirming them with group 0."""
-        if self._must_ask(shown, token, needs_news) or (token and self._tokens.is_slow(token)):
+        :meth:`decide`. ``peer_identity`` has the connection's address and certificate. If ``needs_news`` is
+        False, the node may rely on the users that it knows, without confirming them with group 0."""
+        if self._must_catch_up(peer_identity, token, needs_news) or (
+            token and self._tokens.needs_slow_check(token)
+        ):
             return None
-        return self._judge(shown, token, needs_news)
+        return self._authenticate(peer_identity, token, needs_news)
 
-    async def decide(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
+    async def decide(self, peer_identity: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
         """Authenticates a caller, and returns the caller or a denial. Unlike :meth:`look`, it can wait to
         catch up with group 0, and for the slow check of a token from an older release."""
-        if self._must_ask(shown, token, needs_news):
+        if self._must_catch_up(peer_identity, token, needs_news):
             if await self.catch_up():
-                if len(self._missing) >= MISSING_MAX:
-                    self._missing.clear()
-                self._missing.add(split_token(token)[0])
-            elif self._must_ask(shown, token, needs_news):  # The node's startup wait may have ended.
+                if len(self._unknown_token_ids) >= UNKNOWN_TOKENS_MAX:
+                    self._unknown_token_ids.clear()
+                self._unknown_token_ids.add(split_token(token)[0])
+            elif self._must_catch_up(
+                peer_identity, token, needs_news
+            ):  # The node's startup wait may have ended.
                 return NO_NEWS
-        await self._tokens.learn(token, shown.address)
-        return self._judge(shown, token, needs_news)
+        await self._tokens.run_slow_check(token, peer_identity.address)
+        return self._authenticate(peer_identity, token, needs_news)
 
-    async def identify(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller:
+    async def identify(self, peer_identity: Caller, token: str, *, needs_news: bool = True) -> Caller:
         """Authenticates a caller like :meth:`decide`, and returns it. Raises :class:`Denied` instead of
         returning a denial."""
-        found = self.look(shown, token, needs_news=needs_news)
-        if found is None:
-            found = await self.decide(shown, token, needs_news=needs_news)
-        if isinstance(found, Denial):
-            raise self.refuse(shown, found, token=token)
-        return found
+        verdict = self.look(peer_identity, token, needs_news=needs_news)
+        if verdict is None:
+            verdict = await self.decide(peer_identity, token, needs_news=needs_news)
+        if isinstance(verdict, Denial):
+            raise self.refuse(peer_identity, verdict, token=token)
+        return verdict
 
     def is_unsure(self, caller: Caller) -> bool:
         """Whether the node does not know yet if this caller must authenticate, because it has not caught up
         with group 0; see ``cluster_news.py``."""
-        return self._news is not None and self._news.are_needed and not caller.is_trusted
+        return self._news is not None and self._news.must_catch_up and not caller.is_trusted
 
     @property
     def lacks_news(self) -> bool:
         """Whether the node refuses all callers because it has not caught up with group 0 since it started."""
         news = self._news
-        return news is not None and not news.have_come and (news.are_needed or bool(self.access().users))
+        return (
+            news is not None and not news.has_caught_up and (news.must_catch_up or bool(self.access().users))
+        )
 
     def _is_behind(self, caller: Caller, needs_news: bool) -> bool:
         if needs_news and self.is_unsure(caller):
             return True
-        is_on = self._missed_is_on
+        is_on = self._peer_access_is_on
         return is_on is not None and not caller.is_trusted and (is_on or needs_user(self.access(), caller))
 
-    def _must_ask(self, shown: Caller, token: str, needs_news: bool) -> bool:
-        if self._is_behind(shown, needs_news):
+    def _must_catch_up(self, peer_identity: Caller, token: str, needs_news: bool) -> bool:
+        if self._is_behind(peer_identity, needs_news):
             return True
         access = self.access()
-        if not (needs_news or needs_user(access, shown)):
+        if not (needs_news or needs_user(access, peer_identity)):
             return False
-        if token and (id := split_token(token)[0]) and id not in access.tokens and id not in self._missing:
+        if (
+            token
+            and (id := split_token(token)[0])
+            and id not in access.tokens
+            and id not in self._unknown_token_ids
+        ):
             return True
-        if self._news is None or self._news.have_come:
+        if self._news is None or self._news.has_caught_up:
             return False
         # Without users there is no revocation to miss, so an operator can inspect a node that has no leader.
-        return needs_news and bool(access.users) and shown != LOCAL_CALLER
+        return needs_news and bool(access.users) and peer_identity != LOCAL_CALLER
 
-    def _judge(self, shown: Caller, text: str, needs_news: bool) -> Caller | Denial:
-        access, caller = self.access(), shown
-        if text:
-            token = self._tokens.recall(text)
+    def _authenticate(self, peer_identity: Caller, token_text: str, needs_news: bool) -> Caller | Denial:
+        access, caller = self.access(), peer_identity
+        if token_text:
+            token = self._tokens.match_token(token_text)
             if token is not None and not self._tokens.has_expired(token.id):
-                caller = Caller(shown.address, token.user, token.id, False, shown.needs_token, shown.via)
-            elif needs_user(access, shown):
+                caller = Caller(
+                    peer_identity.address,
+                    token.user,
+                    token.id,
+                    False,
+                    peer_identity.needs_token,
+                    peer_identity.via,
+                )
+            elif needs_user(access, peer_identity):
                 return BAD_TOKEN
-            elif shown.user:
-                caller = shown._replace(has_bad_token=True)
-        return self.denial(caller, needs_news=needs_news) or caller
+            elif peer_identity.user:
+                caller = peer_identity._replace(has_bad_token=True)
+        return self.find_denial(caller, needs_news=needs_news) or caller
 
     # --- What it may do -------------------------------------------------------------------------------
 
-    def denial(self, caller: Caller, need: Need | None = None, *, needs_news: bool = True) -> Denial | None:
+    def find_denial(
+        self, caller: Caller, need: Need | None = None, *, needs_news: bool = True
+    ) -> Denial | None:
         """Returns why an identified caller may not continue now, or None if it may."""
         if self._is_behind(caller, needs_news):
             return NO_NEWS
         access = self.access()
         has_expired = bool(caller.token) and self._tokens.has_expired(caller.token)
-        found = denial_of(access, caller, has_expired=has_expired)
-        if found is not None or need is None or not access.is_on:
-            return found
+        denial = find_denial(access, caller, has_expired=has_expired)
+        if denial is not None or need is None or not access.is_on:
+            return denial
         grants = grants_of(access, caller)
-        right = right_for_all(grants) if need.subject is None else right_for(grants, *need.subject)
+        right = cluster_wide_right(grants) if need.subject is None else right_for(grants, *need.subject)
         if right >= need.right:
             return None
-        text = f"{need.operation} needs the right {RIGHTS[need.right]} for {need.scope}"
+        text = f"{need.operation} needs the right {RIGHT_NAMES[need.right]} for {need.scope}"
         return Denial(Cause.RIGHT, f"{text}, which {caller.user} lacks{REMEDY}")
 
     def require(self, caller: Caller, need: Need | None = None, *, needs_news: bool = True) -> None:
         """Raises :class:`Denied` if an identified caller may not continue now."""
-        found = self.denial(caller, need, needs_news=needs_news)
-        if found is not None:
-            raise self.refuse(caller, found, need)
+        denial = self.find_denial(caller, need, needs_news=needs_news)
+        if denial is not None:
+            raise self.refuse(caller, denial, need)
 
     def refuse(self, caller: Caller, denial: Denial, need: Need | None = None, *, token: str = "") -> Denied:
         """Records a refusal in the audit log, and returns the exception to raise. If ``token`` is an expired
@@ -209,26 +229,26 @@ class Gate:
             target = "cluster" if need.subject is None else need.subject.name
             self.audit.note(caller, need.operation, target, Outcome.REFUSED, denial.text)
         elif denial.cause != Cause.NO_NEWS:
-            own = self._tokens.recall(token)
-            named = caller if own is None else caller._replace(user=own.user)
-            self.audit.note(named, "connect", "", Outcome.REFUSED, denial.text)
+            known_token = self._tokens.match_token(token)
+            audited_caller = caller if known_token is None else caller._replace(user=known_token.user)
+            self.audit.note(audited_caller, "connect", "", Outcome.REFUSED, denial.text)
         return Denied(denial)
 
     # --- Until when -----------------------------------------------------------------------------------
 
-    def issue(self, holder: object, granted: Pass) -> None:
+    def issue(self, holder: object, new_pass: Pass) -> None:
         """Registers a pass for ``holder``, which lasts until :meth:`release` or until its caller loses
         access. Raises :class:`Denied`."""
         # Check now: the passes are only rechecked after the next change to users or tokens.
-        self.require(granted.caller, granted.need, needs_news=granted.needs_news)
-        self._passes[holder] = granted
+        self.require(new_pass.caller, new_pass.need, needs_news=new_pass.needs_news)
+        self._passes[holder] = new_pass
 
     def release(self, holder: object) -> None:
         """Forgets the pass of ``holder``, if it has one."""
         self._passes.pop(holder, None)
 
     @contextmanager
-    def kept(self, caller: Caller, need: Need | None = None) -> Iterator[None]:
+    def while_permitted(self, caller: Caller, need: Need | None = None) -> Iterator[None]:
         """A context manager that cancels its block, and raises :class:`Denied`, when ``caller`` loses access
         or the right ``need``."""
         denials: list[Denial] = []
@@ -255,43 +275,47 @@ class Gate:
     def set_behind(self, is_on: bool | None) -> None:
         """Records that a peer knows newer users, roles or tokens than this node. ``is_on`` says whether
         access control is on at that peer. Pass None when this node has caught up."""
-        self._missed_is_on = is_on
+        self._peer_access_is_on = is_on
         if is_on is not None:
             self._sweep()
 
     @property
     def has_missed_users(self) -> bool:
         """Whether the node sends all users to other nodes, because it has missed a change to the users."""
-        return self._missed_is_on is not None and (self._missed_is_on or self.access().is_on)
+        return self._peer_access_is_on is not None and (self._peer_access_is_on or self.access().is_on)
 
     def require_news(self) -> None:
         """Makes the node refuse clients until it has caught up with group 0, because access control may be on
         at a peer that is connecting. Call this before the engine learns of the peer, so that no request of an
         unchecked caller reaches it."""
-        if self._news is not None and not self._news.have_come:
-            self._news.are_required = True
+        if self._news is not None and not self._news.has_caught_up:
+            self._news.is_catch_up_required = True
             self._sweep()
 
     def drop_revoked(self) -> None:
         """Closes the connections whose certificates are revoked. Call it when the CA's file has changed."""
-        for drop in self.revocations:
+        for drop in self.revocation_callbacks:
             drop()
 
     async def run(self) -> NoReturn:
         """Ends the passes whose callers have lost access, whenever users change or tokens expire. Runs until
         cancelled."""
-        swept: tuple[Access, list[str]] = NO_ACCESS, []
+        last_swept: tuple[Access, list[str]] = NO_ACCESS, []
         started_s = trio.current_time()
         while True:
             access, now_s = self.access(), time.time()
-            if self._news is not None and not self._news.have_come:
+            if self._news is not None and not self._news.has_caught_up:
                 self._news.is_starting = trio.current_time() < started_s + START_S
-                self._news.ask_ahead()  # Catch up early: group 0 may be down when a caller comes.
+                self._news.send_query()  # Catch up early: group 0 may be down when a caller comes.
             expired = [id for id in access.expires if access.has_expired(id, now_s)]
-            if access is not swept[0] or expired != swept[1]:
-                swept = access, expired
+            if access is not last_swept[0] or expired != last_swept[1]:
+                last_swept = access, expired
                 self._sweep()
-            await trio.sleep(min([CHECK_S, *(at - now_s for at in access.expires.values() if at > now_s)]))
+            await trio.sleep(
+                min(
+                    [CHECK_S, *(expiry_s - now_s for expiry_s in access.expires.values() if expiry_s > now_s)]
+                )
+            )
 
     def _sweep(self) -> None:
         for holder in list(self._passes):
@@ -299,11 +323,11 @@ class Gate:
 
     def review(self, holder: object) -> None:
         """Rechecks the pass of ``holder``, and ends it now if its caller has lost access."""
-        if (granted := self._passes.get(holder)) is None:
+        if (held_pass := self._passes.get(holder)) is None:
             return
-        denial = self.denial(granted.caller, granted.need, needs_news=granted.needs_news)
+        denial = self.find_denial(held_pass.caller, held_pass.need, needs_news=held_pass.needs_news)
         if denial is not None:
             del self._passes[holder]
-            self.refuse(granted.caller, denial, granted.need)
-            with Contained("ending the work of a refused caller"):
-                granted.end(denial)
+            self.refuse(held_pass.caller, denial, held_pass.need)
+            with ErrorBoundary("ending the work of a refused caller"):
+                held_pass.end(denial)

@@ -36,7 +36,7 @@ from quorate.shards.engine.access.audit import SHOWN_CHARS_MAX, Caller
 from quorate.shards.engine.access.control import DENIED
 from quorate.shards.runtime.process.faults import faults
 
-ON_BEHALF: Final = "quorate_for_"
+ON_BEHALF_PREFIX: Final = "quorate_for_"
 TOO_OLD: Final = (
     "a node that may run an older release is not asked for callers of --grpc, since it would not apply their "
     "rights; upgrade all nodes"
@@ -50,19 +50,19 @@ NOT_SERVED: Final = (
 def on_behalf_of(caller: Caller) -> str:
     """Returns the text that a node sends in place of a token, to act on behalf of a caller that it has
     identified."""
-    return f"{ON_BEHALF}{caller.token}:{quote(caller.user)}"
+    return f"{ON_BEHALF_PREFIX}{caller.token}:{quote(caller.user)}"
 
 
-def introduced(shown: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller, str]:
+def caller_from_hello(peer_identity: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller, str]:
     """Returns the caller and the token that the greeting ``hello`` presents. ``is_from_node`` says that the
     connection comes from a program that is trusted to report its caller's address. A node's certificate
     always allows that."""
-    caller, token = shown, hello.token
-    if shown.is_trusted and token.startswith(ON_BEHALF):
-        id, _, user = token.removeprefix(ON_BEHALF).partition(":")
-        caller, token = Caller(shown.address, unquote(user), id, via=shown.via), ""
-    if hello.caller_address and (is_from_node or shown.is_trusted):
-        caller = caller._replace(address=hello.caller_address[:SHOWN_CHARS_MAX], via=shown.address)
+    caller, token = peer_identity, hello.token
+    if peer_identity.is_trusted and token.startswith(ON_BEHALF_PREFIX):
+        id, _, user = token.removeprefix(ON_BEHALF_PREFIX).partition(":")
+        caller, token = Caller(peer_identity.address, unquote(user), id, via=peer_identity.via), ""
+    if hello.caller_address and (is_from_node or peer_identity.is_trusted):
+        caller = caller._replace(address=hello.caller_address[:SHOWN_CHARS_MAX], via=peer_identity.address)
     return caller, token
 
 
@@ -71,11 +71,11 @@ async def dial_for(
     token: str,
     address: str,
     credentials: Credentials | None,
-    narrows: Callable[[Welcome], bool],
+    enforces_rights: Callable[[Welcome], bool],
 ) -> SocketLink:
     """Connects to the node at ``address`` for a client that acts for ``caller``, whose token is ``token``.
-    ``narrows`` gets the other node's greeting, and returns whether that node restricts the connection to the
-    caller's rights. Raises ``OSError``."""
+    ``enforces_rights`` gets the other node's greeting, and returns whether that node restricts the connection
+    to the caller's rights. Raises ``OSError``."""
     try:
         host, port = split_address(address)
     except ValueError as error:  # A node may advertise an invalid address.
@@ -85,15 +85,15 @@ async def dial_for(
     # With --allow-plaintext the connection may be without TLS. It then has no certificate whose rights could
     # be narrowed, so send the caller's own token.
     if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
-        return _LinkFor(stream, transfer, caller.address, token, lambda welcome: True)
-    return _LinkFor(stream, transfer, caller.address, on_behalf_of(caller), narrows)
+        return _OnBehalfLink(stream, transfer, caller.address, token, lambda welcome: True)
+    return _OnBehalfLink(stream, transfer, caller.address, on_behalf_of(caller), enforces_rights)
 
 
-class _LinkFor(SocketLink):
+class _OnBehalfLink(SocketLink):
     """A link that inserts the caller's identity into the client's greeting, and checks the other node's
     answer before the client sees it. A client sends no request until it has that answer."""
 
-    __slots__ = ("_address", "_is_introduced", "_narrows", "_token")
+    __slots__ = ("_address", "_enforces_rights", "_is_introduced", "_token")
 
     def __init__(
         self,
@@ -101,12 +101,12 @@ class _LinkFor(SocketLink):
         transfer: Transfer,
         address: str,
         token: str,
-        narrows: Callable[[Welcome], bool],
+        enforces_rights: Callable[[Welcome], bool],
     ) -> None:
         super().__init__(stream, transfer)
         self._address: Final = address
         self._token: Final = token
-        self._narrows: Callable[[Welcome], bool] | None = narrows
+        self._enforces_rights: Callable[[Welcome], bool] | None = enforces_rights
         """The check to apply to the other node's answer; None once the answer has passed it."""
         self._is_introduced = False
 
@@ -119,7 +119,7 @@ class _LinkFor(SocketLink):
 
     async def receive(self) -> bytes:
         data = await super().receive()
-        if self._narrows is None:
+        if self._enforces_rights is None:
             return data
         splitter = Splitter()
         try:
@@ -127,7 +127,7 @@ class _LinkFor(SocketLink):
             while (frame := splitter.pop()) is None:
                 splitter.push(piece := await super().receive())
                 data += piece
-            is_safe = frame[0] == FrameKind.REFUSED or self._narrows(decode_welcome(frame[1]))
+            is_safe = frame[0] == FrameKind.REFUSED or self._enforces_rights(decode_welcome(frame[1]))
             if frame[0] == FrameKind.REFUSED and decode_refused(frame[1])[0] == DENIED:
                 faults.log(NOT_SERVED, is_misuse=True)
         except ProtocolError as error:
@@ -135,5 +135,5 @@ class _LinkFor(SocketLink):
         if not is_safe:
             faults.log(TOO_OLD, is_misuse=True)
             raise LinkLost(TOO_OLD)
-        self._narrows = None
+        self._enforces_rights = None
         return data

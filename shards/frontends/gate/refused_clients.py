@@ -22,7 +22,7 @@ ADDRESSES_MAX: Final = 20
 class RefusedClients:
     """Counts the client connections that one node has refused, and logs them at a limited rate."""
 
-    __slots__ = ("_named", "_named_until", "_unnamed", "_warn_at", "failed", "over_limit")
+    __slots__ = ("_interval_end_s", "_logged", "_suppressed", "_warn_at", "failed", "over_limit")
 
     def __init__(self) -> None:
         self.over_limit = 0
@@ -32,10 +32,10 @@ class RefusedClients:
         time."""
         self._warn_at = -math.inf
         """When the next warning about too many connections may be logged."""
-        self._named: Final[set[tuple[str, str]]] = set()
+        self._logged: Final[set[tuple[str, str]]] = set()
         """The (address, reason) pairs that were logged in the current interval."""
-        self._named_until = -math.inf
-        self._unnamed = 0
+        self._interval_end_s = -math.inf
+        self._suppressed = 0
         """The number of refusals that were not logged since the last log line."""
 
     def note_over_limit(self, reason: str) -> None:
@@ -51,16 +51,16 @@ class RefusedClients:
         """Counts a connection that was refused for what its client sent or failed to send, and logs a
         rate-limited warning."""
         self.failed += 1
-        now, named = trio.current_time(), (host, reason)
-        if now >= self._named_until:
-            self._named_until = now + WARNING_S
-            self._named.clear()
-        if named in self._named or len(self._named) >= ADDRESSES_MAX:
-            self._unnamed += 1
+        now, key = trio.current_time(), (host, reason)
+        if now >= self._interval_end_s:
+            self._interval_end_s = now + WARNING_S
+            self._logged.clear()
+        if key in self._logged or len(self._logged) >= ADDRESSES_MAX:
+            self._suppressed += 1
             return
-        self._named.add(named)
-        more = {"user": user} if user else {}
-        if self._unnamed:
-            more["others"] = str(self._unnamed)
-            self._unnamed = 0
-        log.warning("client connection refused", host=host, reason=reason, **more)
+        self._logged.add(key)
+        extra_fields = {"user": user} if user else {}
+        if self._suppressed:
+            extra_fields["others"] = str(self._suppressed)
+            self._suppressed = 0
+        log.warning("client connection refused", host=host, reason=reason, **extra_fields)

@@ -24,11 +24,11 @@ _HOST_BYTES: Final = 63
 
 def label_of(host: str, key: bytes) -> bytes:
     """Returns the signed label that a standby sends before it relays the bytes of a client at ``host``."""
-    named = host.encode()[:_HOST_BYTES].ljust(_HOST_BYTES)
-    return _MARK + hmac.digest(key, named, "sha256") + named
+    padded_host = host.encode()[:_HOST_BYTES].ljust(_HOST_BYTES)
+    return _MARK + hmac.digest(key, padded_host, "sha256") + padded_host
 
 
-async def relayed_caller(stream: trio.SocketStream, shown: Caller, key: bytes) -> Caller:
+async def read_relayed_caller(stream: trio.SocketStream, peer_identity: Caller, key: bytes) -> Caller:
     """Reads the label of a new connection, if it has one, and returns the caller.
 
     Raises ``OSError`` if the label is signed with another key. The standby then meant to reach an earlier
@@ -40,7 +40,7 @@ async def relayed_caller(stream: trio.SocketStream, shown: Caller, key: bytes) -
                 label += piece
     host = label[-_HOST_BYTES:].rstrip().decode(errors="replace")
     if not label:
-        return shown
+        return peer_identity
     if not hmac.compare_digest(label, label_of(host, key)):
         raise OSError("a standby has passed on a connection that was meant for another process")
-    return Caller(host, via=shown.address)
+    return Caller(host, via=peer_identity.address)

@@ -23,7 +23,7 @@ import trio
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.link import Link
 from quorate.shards.frontends.grpc.methods import Drain
-from quorate.shards.frontends.grpc.rereading import KEPT_BYTES_MAX, Rereading
+from quorate.shards.frontends.grpc.rereading import KEPT_BYTES_MAX, ReadRepeater
 from quorate.shards.frontends.grpc.wire.connection import HELD_BYTES_MAX, SMALL_BYTES, Call
 from quorate.shards.frontends.grpc.wire.status import Status
 
@@ -33,7 +33,7 @@ SMALL_READS_MAX: Final = 256
 LARGE_READS_MAX: Final = 16
 """The number of permits, per connection, for calls whose answers may have more than ``FEW_ENTRIES``
 entries."""
-_FREE: Final = nullcontext()
+_NO_PERMIT: Final = nullcontext()
 
 
 class _Permits:
@@ -68,7 +68,7 @@ class CallLimits:
         self._request_bytes = self._unread_bytes = 0
         """The total sizes of the requests, and of the unread answers, of the unary calls in progress."""
         self._reader: Final = Drain()
-        self._reads: Final = Rereading(lambda: self._unread_bytes, self._caught_up)
+        self._reads: Final = ReadRepeater(lambda: self._unread_bytes, self._wait_for_reader)
 
     def blocking_bytes(self, call: Call) -> int:
         """Returns the connection's unread bytes if congestion requires the stream ``call`` to wait, and
@@ -82,13 +82,13 @@ class CallLimits:
             self._batch = call
         return 0 if call is self._batch else congested
 
-    async def room(self, call: Call) -> None:
+    async def wait_for_room(self, call: Call) -> None:
         """Waits until a stream may send again."""
         if self.blocking_bytes(call):
             await self._room.wait(self._watch_congestion)
 
     def _watch_congestion(self) -> int:
-        self._link.room = self._room.wake
+        self._link.on_uncongested = self._room.wake
         return self._link.connection.congested_bytes
 
     async def enter(self, path: bytes, message: bytes) -> AbstractContextManager[None]:
@@ -97,7 +97,7 @@ class CallLimits:
         weigh = self._link.dialect.weigh
         entries, is_local = (0, False) if weigh is None else weigh(path, message)
         if not entries:
-            return _FREE
+            return _NO_PERMIT
         count = SMALL_READS_MAX if entries <= FEW_ENTRIES else LARGE_READS_MAX
         permits = self._permits.get((count, is_local))
         if permits is None:
@@ -115,7 +115,7 @@ class CallLimits:
         if size > SMALL_BYTES and self._request_bytes > HELD_BYTES_MAX:
             raise Failure(Status.RESOURCE_EXHAUSTED, link.dialect.overloaded)
         if size > SMALL_BYTES and link.is_admitted:  # Free the window for other large requests.
-            link.connection.taken(call, message)
+            link.connection.mark_taken(call, message)
             link.flush()
         self._request_bytes += size
         try:
@@ -129,7 +129,7 @@ class CallLimits:
         del answer  # The connection has its own copy.
         if unread := call.unsent_bytes:
             drain = Drain()
-            call.drained = drain.wake
+            call.on_drained = drain.wake
             self._link.flush()
             self._unread_bytes += unread
             try:
@@ -142,5 +142,5 @@ class CallLimits:
     def _excess_bytes(self) -> int:
         return max(0, self._unread_bytes - KEPT_BYTES_MAX // 2)
 
-    async def _caught_up(self) -> None:
+    async def _wait_for_reader(self) -> None:
         await self._reader.wait(self._excess_bytes)

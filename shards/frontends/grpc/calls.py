@@ -41,8 +41,8 @@ def failure_in(error: Exception) -> Failure | None:
     """Extracts the ``Failure`` from an exception that a method has raised, looking inside exception groups.
     Returns None for any other kind of error."""
     if isinstance(error, ExceptionGroup):
-        found = [failure_in(one) for one in error.exceptions]
-        return found[0] if all(found) else None
+        failures = [failure_in(one) for one in error.exceptions]
+        return failures[0] if all(failures) else None
     if isinstance(error, Malformed):
         return Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {error}")
     return error if isinstance(error, Failure) else None

@@ -30,19 +30,19 @@ class GrpcExchange:
         self._limits: Final = limits
         self._received: Final[deque[bytes]] = deque()
         self._has_ended = False
-        self._more: Final = trio.lowlevel.ParkingLot()
+        self._message_waiters: Final = trio.lowlevel.ParkingLot()
         self._pace: Final = Pace()
         self._drain: Final = Drain()
-        call.take, call.drained, call.leave = self.take, self._drain.wake, self._leave
+        call.take, call.on_drained, call.leave = self.take, self._drain.wake, self._leave
 
     async def receive(self) -> bytes | None:
-        await self._pace.keep(self)
+        await self._pace.throttle(self)
         while not self._received:
             if self._has_ended:
                 return None
-            await self._more.park()
+            await self._message_waiters.park()
         message = self._received.popleft()
-        self._link.connection.taken(self.call, message)
+        self._link.connection.mark_taken(self.call, message)
         self._link.flush()
         if (check := self._link.dialect.check) is not None:
             check(self.call.path, message)
@@ -58,11 +58,11 @@ class GrpcExchange:
         """The number of bytes that are waiting to be sent because the client has not read far enough."""
         return self._limits.blocking_bytes(self.call) or self.call.unsent_bytes
 
-    async def drained(self) -> None:
+    async def wait_drained(self) -> None:
         """Waits until all queued messages have been sent to the client, and the connection is not
         congested."""
         await self._drain.wait(lambda: self.call.unsent_bytes)
-        await self._limits.room(self.call)
+        await self._limits.wait_for_room(self.call)
 
     def take(self, message: bytes | None, is_end: bool) -> None:
         """Queues a message from the client for :meth:`receive`. ``is_end`` says that the client will send no
@@ -70,7 +70,7 @@ class GrpcExchange:
         if message is not None:
             self._received.append(message)
         self._has_ended = self._has_ended or is_end
-        self._more.unpark_all()
+        self._message_waiters.unpark_all()
 
     def on_leave(self, leave: Callable[[], None] | None) -> None:
         """Registers ``leave`` to be called when the node stops, instead of ending this call at once. The call

@@ -32,7 +32,7 @@ from quorate.shards.frontends.gate.connection_limits import (
 )
 from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
-from quorate.shards.frontends.grpc.plain_http import Http, PlainHttp, answer_plain, type_of
+from quorate.shards.frontends.grpc.plain_http import Http, PlainHttp, answer_plain, content_type_of
 from quorate.shards.frontends.grpc.wire.connection import (
     MESSAGE_BYTES_MAX,
     Broken,
@@ -42,7 +42,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     NotHttp2,
 )
 from quorate.shards.frontends.grpc.wire.status import Status
-from quorate.shards.runtime.process.faults import ends_node, faults
+from quorate.shards.runtime.process.faults import faults, is_fatal
 
 if TYPE_CHECKING:
     from quorate.router.links.link import ByteLink
@@ -66,7 +66,7 @@ class Carrier(Protocol):
     """The transport for non-gRPC HTTP requests and their responses: HTTP/2, or HTTP/1 with WebSockets. Each
     method does nothing for a call that is over. :meth:`Link.flush` sends the result."""
 
-    def consumed(self, call: Call, size: int) -> None:
+    def mark_consumed(self, call: Call, size: int) -> None:
         """Reports that ``size`` bytes of the request body have been processed, so that the client may send
         more."""
 
@@ -107,17 +107,17 @@ class Tasks(Protocol):
 
     def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
         """Asks the gate to authenticate a caller on an unauthenticated link. Returns the failure if the gate
-        refuses. Otherwise returns None, and either calls :meth:`Link.admit` at once, or sets ``is_checked``
-        and calls :meth:`Link.go_on` when the gate has decided."""
+        refuses. Otherwise returns None, and either calls :meth:`Link.admit` at once, or sets
+        ``is_awaiting_gate`` and calls :meth:`Link.go_on` when the gate has decided."""
 
     def note_refusal(self, link: Link, peer: Peer) -> None:
         """Records that a call is refused before its method has begun."""
 
-    def weigh(self, link: Link, size: int) -> None:
+    def set_buffered_bytes(self, link: Link, size: int) -> None:
         """Reports that the node buffers ``size`` bytes for an unauthenticated link. If the total is too
         large, this may close any unauthenticated link."""
 
-    def finished(self, link: Link) -> None:
+    def on_finished(self, link: Link) -> None:
         """Closes the link, because it has nothing more to do."""
 
 
@@ -138,11 +138,11 @@ class Link:
         "connection",
         "dialect",
         "is_admitted",
-        "is_checked",
+        "is_awaiting_gate",
         "is_draining",
         "is_leaving",
         "is_paused",
-        "room",
+        "on_uncongested",
         "seen_s",
         "sent_bytes",
         "wire",
@@ -165,7 +165,7 @@ class Link:
         self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.is_admitted = False
         """Whether the gate has identified a caller on this connection. Methods still check each call."""
-        self.is_checked = False
+        self.is_awaiting_gate = False
         """Whether the link is waiting for the gate to authenticate a caller. It reads nothing meanwhile, so a
         valid user's first calls can be of any size and number."""
         self._unscreened = b""
@@ -190,7 +190,7 @@ class Link:
         """Whether a task waits for the client to read."""
         self.is_paused = False
         """Whether the client's requests are left unread for now."""
-        self.room: Callable[[], object] | None = None
+        self.on_uncongested: Callable[[], object] | None = None
         """A callback to run once, when the connection is no longer congested."""
         self.sent_bytes = 0
         """The total number of bytes passed to ``wire`` for sending."""
@@ -199,9 +199,9 @@ class Link:
         """When data last arrived from the client."""
 
     @property
-    def is_known(self) -> bool:
+    def has_greeted(self) -> bool:
         """Whether the client has sent the preface of HTTP/2, or the head of a request of HTTP/1."""
-        return self.connection.is_greeted if self._plain is None else self._plain.has_asked
+        return self.connection.is_greeted if self._plain is None else self._plain.has_request
 
     @property
     def is_used(self) -> bool:
@@ -237,12 +237,12 @@ class Link:
         """Handles received bytes. Returns False if reading must stop: temporarily if ``is_paused`` is set,
         and otherwise because the connection must be closed."""
         self.seen_s = self._tasks.now()
-        if not self._take(data):
+        if not self._process_input(data):
             return False
         self.is_paused = self._is_full()
         return not self.is_paused
 
-    def _take(self, data: bytes) -> bool:
+    def _process_input(self, data: bytes) -> bool:
         """Parses and handles received bytes, and sends what is ready. Returns False if the client has
         violated the protocol."""
         self._is_sending = True
@@ -250,12 +250,12 @@ class Link:
             if self.is_admitted and data and not self._unscreened:
                 self._handle(self._receive(data))
             else:
-                self._take_screened(self._unscreened + data)
+                self._process_screened(self._unscreened + data)
         except Broken:
             self.push()
             return False
         if self.connection.needing_leader:
-            self._begin_silent()
+            self._begin_leader_streams()
         self.push()
         return True
 
@@ -265,46 +265,46 @@ class Link:
             return []
         try:
             return self.connection.receive(data, self.seen_s)
-        except NotHttp2 as other:
+        except NotHttp2 as not_http2:
             self._plain = PlainHttp(not self.dialect.no_http)
-            self._plain.receive(other.data)
+            self._plain.receive(not_http2.data)
             return []
 
     def _is_full(self) -> bool:
-        if self.is_checked:
+        if self.is_awaiting_gate:
             return True
         if self._plain is not None:
             return self._plain.is_full
         return self.connection.ready_bytes > UNREAD_BYTES_MAX
 
-    def _under_way(self) -> list[Call]:
-        return self.connection.under_way() if self._plain is None else self._plain.under_way()
+    def _active_calls(self) -> list[Call]:
+        return self.connection.active_calls() if self._plain is None else self._plain.active_calls()
 
     # --- While the client is unauthenticated ----------------------------------------------------------------
 
-    def _take_screened(self, data: bytes) -> None:
-        at = 0
+    def _process_screened(self, data: bytes) -> None:
+        offset = 0
         self._screen()  # Screen before parsing more, so that unchecked calls cannot pile up.
-        while not (self.is_checked or self.wire.is_lost):
-            end = len(data) if self.is_admitted or self._plain is not None else at + SCREENED_BYTES
-            events, at = self._receive(data[at:end]), end
+        while not (self.is_awaiting_gate or self.wire.is_lost):
+            end = len(data) if self.is_admitted or self._plain is not None else offset + SCREENED_BYTES
+            events, offset = self._receive(data[offset:end]), end
             self._screen()
             self._handle(events + self.connection.resume())
-            if at >= len(data):
+            if offset >= len(data):
                 break
-        self._unscreened = data[at:]
+        self._unscreened = data[offset:]
 
     def _screen(self) -> None:
         """Checks the tokens of the calls so far, and admits the link at its first valid caller. Until then,
         refuses calls that would cost too much, before their requests are complete."""
-        if self.is_admitted or self.is_checked or not self.is_known:
+        if self.is_admitted or self.is_awaiting_gate or not self.has_greeted:
             return
-        calls = self._under_way()
+        calls = self._active_calls()
         if not calls:  # Try without a token: a certificate may suffice, or access control is off.
             self._tasks.screen(self, Peer(self._peer.caller, self._peer.connection, "", False), False)
         refusals: dict[str, Failure | None] = {}
         for call in calls:
-            if call.request.token not in refusals and not (self.is_admitted or self.is_checked):
+            if call.request.token not in refusals and not (self.is_admitted or self.is_awaiting_gate):
                 refusals[call.request.token] = self._tasks.screen(self, self.peer(call), True)
         if self.is_admitted:
             return
@@ -327,7 +327,7 @@ class Link:
     def refusal_of_body(self, call: Call) -> Failure | None:
         """Returns the failure with which to refuse a non-gRPC request whose body is too large for an
         unauthenticated client. Returns None if the body may be buffered."""
-        if self.is_admitted or self.is_checked or call.held <= UNAUTHENTICATED_CALL_BYTES_MAX:
+        if self.is_admitted or self.is_awaiting_gate or call.held <= UNAUTHENTICATED_CALL_BYTES_MAX:
             return None
         refusal = None if call in self._admitted_calls else self._tasks.screen(self, self.peer(call), True)
         if refusal is not None:
@@ -341,29 +341,33 @@ class Link:
         self._admitted_calls = set()
         self.connection.inflated_bytes_max = MESSAGE_BYTES_MAX
 
-    def lapse(self) -> None:
+    def revoke_admission(self) -> None:
         """Restores the limits for unauthenticated clients, because the caller that was admitted has lost
         access. The connection stays open, since its client may have a new token."""
         self.is_admitted = False
-        self._admitted_calls = {call for call in self._under_way() if call.is_answered}
+        self._admitted_calls = {call for call in self._active_calls() if call.is_answered}
         self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
-        self.go_on()
+        self.resume_screening()
 
-    def go_on(self) -> None:
+    def resume_screening(self) -> None:
         """Checks the calls' tokens again, and handles the data that was waiting for the gate's decision."""
-        if not self._take(b""):
-            self._tasks.finished(self)
+        if not self._process_input(b""):
+            self._tasks.on_finished(self)
 
-    def _weigh(self) -> None:
+    def _report_buffered(self) -> None:
         connection, plain = self.connection, self._plain
-        kept = connection.queued_bytes + connection.unparsed_bytes if plain is None else plain.kept_bytes
-        self._tasks.weigh(self, self._held_bytes + len(self._unscreened) + kept + self.wire.queued_bytes)
+        buffered = (
+            connection.queued_bytes + connection.unparsed_bytes if plain is None else plain.buffered_bytes
+        )
+        self._tasks.set_buffered_bytes(
+            self, self._held_bytes + len(self._unscreened) + buffered + self.wire.queued_bytes
+        )
 
     def turn_away(self, reason: str) -> None:
         """Tells a client of HTTP/2 why the gate closes its connection, and which calls have had no effect."""
         connection = self.connection
         if connection.is_greeted:
-            for call in connection.under_way():
+            for call in connection.active_calls():
                 if call.request.is_grpc and not call.is_answered:
                     connection.fail(call, Status.RESOURCE_EXHAUSTED, reason)
             connection.leave(reason)
@@ -403,12 +407,12 @@ class Link:
             if failure is not None:
                 self.connection.fail(call, failure.code, failure.text, failure.trailers)
                 return
-            if ends_node(error):
+            if is_fatal(error):
                 raise
             faults.note(f"the call {call.path.decode('latin-1')}", error)
             self.connection.fail(call, Status.INTERNAL, FAILED)
 
-    def _begin_silent(self) -> None:
+    def _begin_leader_streams(self) -> None:
         """Starts the streams that require a leader without waiting for their first message, so that even a
         silent stream fails when there is no leader."""
         for call in self.connection.needing_leader:
@@ -429,7 +433,7 @@ class Link:
         if method == "HEAD":
             body = b""
         carrier = self.carrier
-        carrier.begin_reply(call, status, type_of(body), len(body))
+        carrier.begin_reply(call, status, content_type_of(body), len(body))
         carrier.write(call, [body])
         carrier.end(call)
 
@@ -438,7 +442,7 @@ class Link:
         self.is_leaving = True
         if self._plain is None:
             self.connection.leave()
-        for call in self._under_way():
+        for call in self._active_calls():
             if call.leave is not None:
                 call.leave()
         self.push()
@@ -449,7 +453,7 @@ class Link:
         """Schedules the pending output to be sent soon, together with other answers that become ready
         meanwhile."""
         if not self.is_admitted:  # Report now: many calls may answer before the next push.
-            self._weigh()
+            self._report_buffered()
         if not self._is_sending:
             self._is_sending = True
             self._tasks.send_soon(self)
@@ -464,35 +468,35 @@ class Link:
             self._screen()
             self._handle(events)
         elif self.connection.postponed:
-            self._read_again()
-        last = self.sent_bytes + SLICE_BYTES
+            self._retry_postponed()
+        slice_end = self.sent_bytes + SLICE_BYTES
         while not wire.queued_bytes:
             data = self.connection.take() if plain is None else plain.take()
             if not data:
                 if (plain is not None and not plain.is_open) or (self.is_leaving and not self.is_used):
-                    self._tasks.finished(self)
+                    self._tasks.on_finished(self)
                 elif plain is not None and plain.has_work:
                     self.flush()
                 break
             wire.send(data)
             self.sent_bytes += len(data)
-            if self.sent_bytes >= last:
+            if self.sent_bytes >= slice_end:
                 self.flush()
                 break
         else:
             self._wait_for_reader()
         if not self.is_admitted:
-            self._held_bytes = sum([_weight(call) for call in self._under_way()])
-            self._weigh()
-        room = self.room
-        if room is not None and not self.connection.congested_bytes:
-            self.room = None
-            room()
+            self._held_bytes = sum([_estimate_memory(call) for call in self._active_calls()])
+            self._report_buffered()
+        on_uncongested = self.on_uncongested
+        if on_uncongested is not None and not self.connection.congested_bytes:
+            self.on_uncongested = None
+            on_uncongested()
         if self.is_paused and (wire.is_lost or not self._is_full()):
             self.is_paused = False
             self._tasks.resume(self)
 
-    def _read_again(self) -> None:
+    def _retry_postponed(self) -> None:
         """Reruns the reads whose answers were dropped for lack of room. They now run in tasks, whose
         concurrency is limited."""
         for call in self.connection.postponed:
@@ -511,7 +515,7 @@ class Link:
                 call.cancel()
 
 
-def _weight(call: Call) -> int:
+def _estimate_memory(call: Call) -> int:
     headers = sum([HEADER_BYTES + len(name) + len(value) for name, value in call.request.headers])
     return CALL_BYTES + headers + call.held
 

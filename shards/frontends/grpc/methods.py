@@ -14,7 +14,7 @@ Unary = Callable[[Peer, bytes], Awaitable[bytes]]
 raise ``Failure``."""
 UNREAD_BYTES_MAX: Final = 1 << 20
 """If the client of a stream leaves more than this unread, its further requests wait."""
-_BATCH: Final = 128
+_REQUESTS_PER_CHECKPOINT: Final = 128
 
 
 class Exchange(Protocol):
@@ -29,14 +29,14 @@ class Exchange(Protocol):
 
     def send(self, message: bytes) -> None:
         """Sends a message; never waits, and never ends the call. Senders pace themselves by
-        :meth:`drained`."""
+        :meth:`wait_drained`."""
 
     @property
     def unsent_bytes(self) -> int:
         """The bytes that are waiting to be sent to the client: those of this call, or those of all calls if
         the connection is congested."""
 
-    async def drained(self) -> None:
+    async def wait_drained(self) -> None:
         """Waits until all queued messages have been sent to the client. Call this before sending more than a
         little. Any number of tasks may wait; they continue one at a time, in order of arrival."""
 
@@ -68,14 +68,14 @@ class Pace:
     def __init__(self) -> None:
         self._taken = 0
 
-    async def keep(self, exchange: Exchange) -> None:
+    async def throttle(self, exchange: Exchange) -> None:
         """Periodically lets other tasks run, and waits if the client has too much unread. Call it before
         taking each request."""
         self._taken += 1
-        if self._taken % _BATCH == 0:
+        if self._taken % _REQUESTS_PER_CHECKPOINT == 0:
             await trio.lowlevel.checkpoint()
             if exchange.unsent_bytes > UNREAD_BYTES_MAX:
-                await exchange.drained()
+                await exchange.wait_drained()
 
 
 Streaming = Callable[[Exchange], Awaitable[None]]

@@ -21,7 +21,7 @@ HEAD_BYTES_MAX: Final = 16 * 1024
 EARLY_BYTES_MAX: Final = 64 * 1024
 """The node stops reading from a connection that has more than this many received bytes which cannot be
 handled yet."""
-STEPS: Final = 128
+STEPS_PER_SLICE: Final = 128
 """The number of chunks, frames and other parser events that are handled before the node does other work."""
 _FED_BYTES: Final = 8 * 1024
 _ORIGIN: Final = re.compile(rb"\Ahttps?://[^/?]*/?", re.IGNORECASE)
@@ -30,7 +30,7 @@ _ORIGIN: Final = re.compile(rb"\Ahttps?://[^/?]*/?", re.IGNORECASE)
 Http = Callable[[str], tuple[int, bytes] | None]
 """A function that answers a GET request, given its path and query. It returns the status and the body, which
 is a JSON object or plain text, or None if there is no such page."""
-TYPE: Final = b"application/json"
+JSON_CONTENT_TYPE: Final = b"application/json"
 
 
 def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]:
@@ -38,16 +38,16 @@ def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]
     body."""
     if method != "GET":
         return 405, b'{"error":"only GET and POST are served"}'
-    found = None if http is None else http(path)
-    return (404, b'{"error":"not found"}') if found is None else found
+    page = None if http is None else http(path)
+    return (404, b'{"error":"not found"}') if page is None else page
 
 
-def type_of(body: bytes) -> bytes:
+def content_type_of(body: bytes) -> bytes:
     """Returns the content type for a response body: JSON or plain text."""
-    return TYPE if body[:1] in (b"{", b"") else b"text/plain; charset=utf-8"
+    return JSON_CONTENT_TYPE if body[:1] in (b"{", b"") else b"text/plain; charset=utf-8"
 
 
-def _parser() -> h11.Connection:
+def _new_parser() -> h11.Connection:
     return h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
 
 
@@ -58,7 +58,7 @@ class PlainHttp:
 
     def __init__(self, has_sockets: bool = True) -> None:
         self._has_sockets: Final = has_sockets
-        self._http = _parser()
+        self._http = _new_parser()
         self._is_before_request = True
         """Whether the parser has received no part of the next request yet."""
         self._socket: WebSocket | None = None
@@ -69,7 +69,7 @@ class PlainHttp:
         """The request that is being read or answered. Later requests wait for it."""
         self.is_open = True
         """Whether the connection stays open after all output is sent."""
-        self.has_asked = False
+        self.has_request = False
         """Whether the headers of at least one request have arrived."""
         self.has_work = False
         """Whether :meth:`advance` may make progress without more data."""
@@ -80,17 +80,17 @@ class PlainHttp:
         return len(self._in) > EARLY_BYTES_MAX
 
     @property
-    def kept_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """Bytes that have arrived and are not handled, or wait to be sent."""
         return len(self._in) + self._out_bytes
 
-    def under_way(self) -> list[Call]:
+    def active_calls(self) -> list[Call]:
         """Returns the calls in progress. With HTTP/1 there is at most one."""
         return [] if self.call is None or self.call.is_over else [self.call]
 
     def abandon(self) -> list[Call]:
         """Stops reading and answering on this connection. Returns the calls that were in progress."""
-        calls = self.under_way()
+        calls = self.active_calls()
         for call in calls:
             call.is_over = True
         self.is_open = False
@@ -108,7 +108,7 @@ class PlainHttp:
         events: list[Event] = []
         self.has_work = False
         try:
-            for _ in range(STEPS):
+            for _ in range(STEPS_PER_SLICE):
                 if self._out_bytes > READY_BYTES:
                     break
                 if not (self.is_open and self._step(events)):
@@ -116,17 +116,17 @@ class PlainHttp:
             self.has_work = True
         except h11.RemoteProtocolError as error:
             self._refuse(error.error_status_hint, str(error))
-            self._break_off(events)
+            self._abort_calls(events)
         return events
 
-    def _break_off(self, events: list[Event]) -> None:
+    def _abort_calls(self, events: list[Event]) -> None:
         for call in self.abandon():
             events.append((call, None, False))
 
     def _refuse(self, status: int, text: str) -> None:
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             body = json.dumps({"error": text}).encode()
-            headers = [(b"content-type", TYPE), (b"content-length", b"%d" % len(body))]
+            headers = [(b"content-type", JSON_CONTENT_TYPE), (b"content-length", b"%d" % len(body))]
             self._send(h11.Response(status_code=status, headers=headers))
             if self.call is None or self.call.request.method != b"HEAD":
                 self._send(h11.Data(body))
@@ -142,10 +142,10 @@ class PlainHttp:
         if isinstance(event, h11.Request):
             self._begin(event, events)
         elif call is not None and isinstance(event, h11.Data):
-            self._pass_on(call, bytes(event.data), events)
+            self._emit_body_piece(call, bytes(event.data), events)
         elif call is not None and isinstance(event, h11.EndOfMessage):
             call.has_ended = True
-            self._pass_on(call, b"", events)
+            self._emit_body_piece(call, b"", events)
             if call.is_over:
                 self._end_cycle()
         elif self._in:
@@ -167,42 +167,44 @@ class PlainHttp:
         return piece
 
     @staticmethod
-    def _pass_on(call: Call, piece: bytes, events: list[Event]) -> None:
+    def _emit_body_piece(call: Call, piece: bytes, events: list[Event]) -> None:
         if not call.is_over:  # The rest of a request that was answered is dropped.
             call.held += len(piece)
             events.append((call, piece, call.has_ended))
 
     def _begin(self, request: h11.Request, events: list[Event]) -> None:
-        given: dict[bytes, bytes] = dict(request.headers)
-        if b"content-length" in given and b"transfer-encoding" in given:
+        request_headers: dict[bytes, bytes] = dict(request.headers)
+        if b"content-length" in request_headers and b"transfer-encoding" in request_headers:
             # A proxy in front of the node might disagree about where the request ends (RFC 9112, section
             # 6.1).
             raise h11.RemoteProtocolError(
                 "the request has Content-Length and Transfer-Encoding: send only one"
             )
-        given[b"connection"] = b",".join(value for name, value in request.headers if name == b"connection")
+        request_headers[b"connection"] = b",".join(
+            value for name, value in request.headers if name == b"connection"
+        )
         path = _ORIGIN.sub(b"/", request.target)
         may_upgrade = self._has_sockets and request.method == b"GET" and path.startswith(b"/v3")
-        is_socket = may_upgrade and wants_socket(given)
+        is_socket = may_upgrade and wants_socket(request_headers)
         headers = [
             (b":method", b"POST" if is_socket else request.method),
             (b":scheme", b"http"),
             (b":path", path),
         ]
         if is_socket:
-            headers.append((b"authorization", token_of(given)))
-        for name, value in given.items():
+            headers.append((b"authorization", token_of(request_headers)))
+        for name, value in request_headers.items():
             if name == b"authorization" or name.startswith(PLAIN_PREFIX):
                 headers.append((name, value))
         call = Call(0, Request(headers))
-        self.call, self.has_asked = call, True
+        self.call, self.has_request = call, True
         if is_socket:
-            self._upgrade(call, given, events)
+            self._upgrade(call, request_headers, events)
         elif self._http.they_are_waiting_for_100_continue:
             self._send(h11.InformationalResponse(status_code=100, headers=[]))
 
-    def _upgrade(self, call: Call, given: dict[bytes, bytes], events: list[Event]) -> None:
-        headers = accept(given)
+    def _upgrade(self, call: Call, request_headers: dict[bytes, bytes], events: list[Event]) -> None:
+        headers = accept(request_headers)
         if headers is None or not isinstance(self._http.next_event(), h11.EndOfMessage):
             raise h11.RemoteProtocolError(
                 "a WebSocket needs 'Connection: Upgrade', version 13, a key, and no body"
@@ -214,21 +216,21 @@ class PlainHttp:
         events.append((call, b"", False))
 
     def _step_socket(self, call: Call, socket: WebSocket, events: list[Event]) -> bool:
-        found = socket.next()
-        if found is None:
+        result = socket.next()
+        if result is None:
             if not self._in:
                 return False
             socket.receive(self._next_piece())
             return True
-        piece, reply = found
+        piece, reply = result
         self._put(reply)
         if piece:
-            self._pass_on(call, piece, events)
+            self._emit_body_piece(call, piece, events)
         if not socket.is_open:
-            self._break_off(events)
+            self._abort_calls(events)
         return True
 
-    def consumed(self, call: Call, size: int) -> None:
+    def mark_consumed(self, call: Call, size: int) -> None:
         call.held -= size
 
     def _end_cycle(self) -> None:
@@ -236,7 +238,7 @@ class PlainHttp:
         self.is_open = self._http.our_state is h11.DONE and self._http.their_state is h11.DONE
         if self.is_open:
             self._in[:0] = self._http.trailing_data[0]  # It may begin with an empty line.
-            self._http, self._is_before_request = _parser(), True
+            self._http, self._is_before_request = _new_parser(), True
             self.has_work = bool(self._in)
 
     # --- What goes out --------------------------------------------------------------------------------------
@@ -252,8 +254,8 @@ class PlainHttp:
         call = self.call
         if call is not None and call.unsent_bytes > self._out_bytes:
             call.unsent_bytes = self._out_bytes
-            if not self._out and call.drained is not None:
-                call.drained()
+            if not self._out and call.on_drained is not None:
+                call.on_drained()
         return b"".join(parts)
 
     def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
@@ -272,12 +274,12 @@ class PlainHttp:
         framed: list[Any] = [frame_head(size), stand_in]
         if self._socket is None:
             framed = self._http.send_with_data_passthrough(h11.Data(stand_in)) or []
-        for one in framed:
-            if one is stand_in:
+        for piece in framed:
+            if piece is stand_in:
                 for part in parts:
                     self._put(part)
             else:
-                self._put(one)
+                self._put(piece)
         call.unsent_bytes = self._out_bytes
 
     def end(self, call: Call) -> None:

@@ -14,7 +14,7 @@ from typing import Any, Final, NoReturn
 import trio
 
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.dialing import SILENCE_S, HasSocketOptions, limit_silence
+from quorate.router.links.dialing import SILENCE_S, HasSocketOptions, set_dead_peer_timeout
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, Poller, Transfer
 from quorate.router.links.tlslink import TlsTransfer
@@ -33,14 +33,14 @@ from quorate.shards.frontends.grpc.plain_http import Http
 from quorate.shards.frontends.grpc.wire.connection import Call, encode_refusal
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
-from quorate.shards.runtime.process.faults import Contained, run_contained
+from quorate.shards.runtime.process.faults import ErrorBoundary, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 NEARLY_FULL: Final = 0.9
 """Once this fraction of a port's connection limit is in use, the port closes idle connections."""
 IDLE_S: Final = 60.0
 """A connection counts as idle after this many seconds without a call."""
-LATE: Final = "the time that the client gave is over"
+DEADLINE_TEXT: Final = "the time that the client gave is over"
 SILENT_CALLS_MAX: Final = 64
 """The maximum number of calls per connection that may go without a request for longer than the greeting
 timeout."""
@@ -72,7 +72,7 @@ class _Client:
         if seconds > self.patience_s:
             self.patience_s = seconds
             if seconds > SILENCE_S:  # The kernel, too, times out a peer that reads nothing.
-                limit_silence(self.stream, math.ceil(seconds))
+                set_dead_peer_timeout(self.stream, math.ceil(seconds))
 
 
 @uninterrupted
@@ -102,19 +102,19 @@ class Port:
         self._http: Final = http
         self._plain: Final = plain
         self._dialect: Final = dialect
-        self._what: Final = f"a connection to the port for {dialect.name}"
+        self._description: Final = f"a connection to the port for {dialect.name}"
         self._poller: Final = poller
         self._transfer: Final = transfer
         self._unread_s: Final = unread_s
         self.unauthenticated_calls = 0
         """The number of calls that were refused because the gate could not identify their callers."""
         self._open: Final[dict[Link, _Client]] = {}
-        self._next = 0
+        self._next_connection = 0
         self._nursery: trio.Nursery | None = None
         self._ready: list[Link] = []
         """Links with something to send."""
         self._sender: trio.lowlevel.Task | None = None
-        self._left: trio.Event | None = None
+        self._all_closed: trio.Event | None = None
         """None until :meth:`leave` is called; then an event that is set when the last connection has
         closed."""
 
@@ -139,15 +139,15 @@ class Port:
             finally:
                 self._nursery = None
                 for link in list(self._open):
-                    with self._contained(link):
+                    with self._contain_faults(link):
                         link.connection.leave()
                         link.push()
                     self._close(link)
 
-    def _contained(self, link: Link) -> Contained:
+    def _contain_faults(self, link: Link) -> ErrorBoundary:
         """Returns a context manager in which an unexpected exception closes only ``link``, and leaves the
         port's task running."""
-        return Contained(self._what, partial(self._close, link))
+        return ErrorBoundary(self._description, partial(self._close, link))
 
     async def _end_unused(self) -> NoReturn:
         """Periodically closes idle connections if the port is nearly full, and fails excess calls that have
@@ -159,7 +159,7 @@ class Port:
             for link, client in list(self._open.items()):
                 client.denials.clear()
                 if is_nearly_full and link.seen_s <= idle_since_s and not link.is_used:
-                    with self._contained(link):
+                    with self._contain_faults(link):
                         link.leave()
                 elif not self._dialect.has_silent_streams:
                     self._end_silent_calls(client)
@@ -167,7 +167,7 @@ class Port:
     @staticmethod
     def _end_silent_calls(client: _Client) -> None:
         connection = client.link.connection
-        silent = [call for call in connection.under_way() if not (call.is_answered or call.held)]
+        silent = [call for call in connection.active_calls() if not (call.is_answered or call.held)]
         for call in silent[SILENT_CALLS_MAX:]:
             if call.stream in client.silent:
                 connection.fail(call, Status.RESOURCE_EXHAUSTED, "too many calls have sent no request")
@@ -178,13 +178,13 @@ class Port:
         """Prepares for the node to stop: tells clients to make further calls at other nodes, and waits for
         the calls in progress, for up to ``Dialect.leave_s``. Most streams end at once, so that clients
         continue them elsewhere."""
-        self._left = trio.Event()
+        self._all_closed = trio.Event()
         for link in list(self._open):
-            with self._contained(link):
+            with self._contain_faults(link):
                 link.leave()
         if self._open:
             with trio.move_on_after(self._dialect.leave_s):
-                await self._left.wait()
+                await self._all_closed.wait()
 
     # --- For links ------------------------------------------------------------------------------------------
 
@@ -202,7 +202,7 @@ class Port:
         elif streaming is not None:
             exchange = GrpcExchange(link, call, client.limits, client.allow_pause)
             exchange.take(message, is_end)
-            self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
+            self._start(self._run, link, call, partial(self._run_stream, exchange, link, streaming))
         elif unary is not None or call.path in self._direct:
             link.connection.fail(call, Status.INTERNAL, "the call has no message")
         else:
@@ -219,10 +219,10 @@ class Port:
         if call.is_over:  # Its client has cancelled it already.
             return
         fail = partial(link.connection.fail, call)
-        what = f"the call {call.path.decode('latin-1')}"
+        description = f"the call {call.path.decode('latin-1')}"
         limit = trio.CancelScope(deadline=trio.current_time() + call.request.timeout_s)
         call.cancel = limit.cancel
-        with Contained(what, partial(fail, Status.INTERNAL, FAILED)):
+        with ErrorBoundary(description, partial(fail, Status.INTERNAL, FAILED)):
             try:
                 with limit:  # Inside the try, to strip Cancelled from a mixed exception group.
                     await work()
@@ -232,7 +232,7 @@ class Port:
                     raise
                 fail(failure.code, failure.text, failure.trailers)
         if limit.cancelled_caught:
-            fail(Status.DEADLINE_EXCEEDED, LATE)
+            fail(Status.DEADLINE_EXCEEDED, DEADLINE_TEXT)
             if trio.current_time() >= limit.deadline:
                 link.connection.cancel(call)  # The client no longer waits for the unsent rest.
         link.flush()
@@ -258,7 +258,7 @@ class Port:
         await client.limits.serve(call, message, partial(unary, client.link.peer(call), message))
 
     @staticmethod
-    async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
+    async def _run_stream(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
         await streaming(exchange)
         link.connection.end(exchange.call)
 
@@ -279,7 +279,7 @@ class Port:
                 try:
                     link.push()  # With HTTP/1 it also parses the next request.
                 except Exception:
-                    with self._contained(link):  # Entered only on error, since this loop is hot.
+                    with self._contain_faults(link):  # Entered only on error, since this loop is hot.
                         raise
             if self._ready:
                 await trio.lowlevel.checkpoint()
@@ -296,11 +296,11 @@ class Port:
         if not wire.queued_bytes:  # The client read it all before this task began; more may be ready.
             link.push()
         while unread := wire.queued_bytes:
-            read, client = link.sent_bytes - unread, self._open.get(link)
+            read_bytes, client = link.sent_bytes - unread, self._open.get(link)
             unread_s = max(self._unread_s, client.patience_s if client and link.is_admitted else 0)
             with trio.move_on_after(unread_s):
-                await wire.drained()
-            if link.sent_bytes - wire.queued_bytes == read:
+                await wire.wait_drained()
+            if link.sent_bytes - wire.queued_bytes == read_bytes:
                 text = f"the client has read none of {unread} bytes for {unread_s:g} s"
                 log.warning(f"connection of a client of {self._dialect.name} closed", reason=text)
                 self._close(link)
@@ -315,7 +315,7 @@ class Port:
         if link in self._open:
             self._receive(link)
 
-    def finished(self, link: Link) -> None:
+    def on_finished(self, link: Link) -> None:
         self._close(link)
 
     # --- The gate -------------------------------------------------------------------------------------------
@@ -328,44 +328,50 @@ class Port:
             return None
         client.visit.is_greeted = True
         client.visit.has_called |= is_call
-        found = self._look(client, peer)
-        if found is None:
-            link.is_checked = True
-            self._start(self._check, client, peer, end=partial(self._close, link))
-        elif isinstance(found, Denial):
-            return self._dialect.refuse(found)
+        verdict = self._decide_nowait(client, peer)
+        if verdict is None:
+            link.is_awaiting_gate = True
+            self._start(self._await_gate, client, peer, end=partial(self._close, link))
+        elif isinstance(verdict, Denial):
+            return self._dialect.refuse(verdict)
         else:
-            self._admit(client, found)
+            self._admit(client, verdict)
         return None
 
     def callers(self) -> list[Caller]:
         """Returns the caller of each connection's last call, leaving out callers that the gate does not
         accept."""
-        found = [self._look(one, peer) for link, one in self._open.items() if (peer := link.last_peer)]
-        return [one for one in found if isinstance(one, Caller)]
+        verdicts = [
+            self._decide_nowait(client, peer)
+            for link, client in self._open.items()
+            if (peer := link.last_peer)
+        ]
+        return [one for one in verdicts if isinstance(one, Caller)]
 
-    def _look(self, client: _Client, peer: Peer) -> Caller | Denial | None:
+    def _decide_nowait(self, client: _Client, peer: Peer) -> Caller | Denial | None:
         # Admission only lifts limits, so it need not wait for the node to catch up with group 0. Each method
         # asks the gate again.
-        found = self.door.gate.look(peer.caller, peer.token, needs_news=False)
-        return found or client.denials.get(peer.token)
+        verdict = self.door.gate.look(peer.caller, peer.token, needs_news=False)
+        return verdict or client.denials.get(peer.token)
 
-    async def _check(self, client: _Client, peer: Peer) -> None:
-        found = await self.door.decide(client.visit, peer.caller, peer.token, needs_news=False)
-        if found is None:
+    async def _await_gate(self, client: _Client, peer: Peer) -> None:
+        verdict = await self.door.decide(client.visit, peer.caller, peer.token, needs_news=False)
+        if verdict is None:
             return
         link = client.link
-        link.is_checked = False
-        if isinstance(found, Caller):
-            self._admit(client, found)
-        elif self._look(client, peer) is None:
-            client.denials[peer.token] = found
+        link.is_awaiting_gate = False
+        if isinstance(verdict, Caller):
+            self._admit(client, verdict)
+        elif self._decide_nowait(client, peer) is None:
+            client.denials[peer.token] = verdict
         if link in self._open:
-            link.go_on()
+            link.resume_screening()
 
     def _admit(self, client: _Client, caller: Caller) -> None:
         try:
-            self.door.admit(client.visit, caller, lambda denial: client.link.lapse(), needs_news=False)
+            self.door.admit(
+                client.visit, caller, lambda denial: client.link.revoke_admission(), needs_news=False
+            )
         except Denied as denied:
             self._deny(client.link, denied.denial)
         else:
@@ -373,15 +379,15 @@ class Port:
 
     def note_refusal(self, link: Link, peer: Peer) -> None:
         client = self._open.get(link)
-        found = None if client is None else self._look(client, peer)
-        if isinstance(found, Denial):
+        verdict = None if client is None else self._decide_nowait(client, peer)
+        if isinstance(verdict, Denial):
             self.unauthenticated_calls += 1
-            self.door.gate.refuse(peer.caller, found, token=peer.token)
+            self.door.gate.refuse(peer.caller, verdict, token=peer.token)
 
-    def weigh(self, link: Link, size: int) -> None:
+    def set_buffered_bytes(self, link: Link, size: int) -> None:
         client = self._open.get(link)
         if client is not None:
-            self.door.weigh(client.visit, size)
+            self.door.set_buffered_bytes(client.visit, size)
 
     def _deny(self, link: Link, denial: Denial) -> None:
         link.turn_away(denial.text)
@@ -397,7 +403,7 @@ class Port:
     ) -> None:
         """Runs ``work`` in a new task. If the task fails, ``end`` is called."""
         if self._nursery is not None:  # Otherwise the port is closing.
-            self._nursery.start_soon(run_contained, self._what, end, work, arguments)
+            self._nursery.start_soon(run_contained, self._description, end, work, arguments)
 
     def _serve(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
         if isinstance(transfer, TlsTransfer):
@@ -408,43 +414,43 @@ class Port:
         link = Link(
             wire,
             visit.shown,
-            self._next,
+            self._next_connection,
             direct=self._direct,
             http=self._http,
             tasks=self,
             dialect=self._dialect,
         )
-        self._next += 1
+        self._next_connection += 1
         self._open[link] = _Client(link, visit, stream)
         visit.end = partial(self._deny, link)
-        if self._nursery is None or self._left is not None:  # The node stops.
+        if self._nursery is None or self._all_closed is not None:  # The node stops.
             self._close(link)
         else:
             self._receive(link)
 
     def _receive(self, link: Link) -> None:
         """Starts passing the connection's incoming data to ``link``."""
-        ended = partial(self._ended, link)
+        on_ended = partial(self._on_receive_ended, link)
         if link.wire.is_lost:
             self._close(link)
-        elif not link.wire.watch(link.take, ended):
-            self._start(self._wait, link, ended, end=partial(self._close, link))
+        elif not link.wire.watch(link.take, on_ended):
+            self._start(self._receive_in_task, link, on_ended, end=partial(self._close, link))
 
     @staticmethod
-    async def _wait(link: Link, ended: Callable[[BaseException | None], object]) -> None:
+    async def _receive_in_task(link: Link, on_ended: Callable[[BaseException | None], object]) -> None:
         """Passes incoming data to ``link`` from a task, for connections that the poller cannot watch. Calls
-        ``ended`` when reading stops."""
+        ``on_ended`` when reading stops."""
         try:
             await link.wire.receive_into(link.take)
         except LinkLost as lost:
-            ended(lost)
+            on_ended(lost)
         else:
-            ended(None)
+            on_ended(None)
 
-    def _ended(self, link: Link, error: BaseException | None) -> None:
+    def _on_receive_ended(self, link: Link, error: BaseException | None) -> None:
         """Handles the end of reading from ``link``: closes it, unless it is only paused."""
         if error is not None and not isinstance(error, LinkLost):
-            with self._contained(link):
+            with self._contain_faults(link):
                 raise error
         elif error is not None or not link.is_paused:
             self._close(link)
@@ -457,5 +463,5 @@ class Port:
         self.door.leave(client.visit)
         link.abandon()
         link.wire.close()
-        if self._left is not None and not self._open:
-            self._left.set()
+        if self._all_closed is not None and not self._open:
+            self._all_closed.set()

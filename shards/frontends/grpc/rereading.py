@@ -16,22 +16,22 @@ from quorate.shards.frontends.grpc.wire.connection import SMALL_BYTES
 
 KEPT_BYTES_MAX: Final = 64 << 20
 """While a client has more than this many unread bytes, only small answers are kept."""
-AGAIN_MAX: Final = 16
+RETRIES_AT_ONCE_MAX: Final = 16
 """The maximum number of dropped reads that are repeated concurrently. The answers of any more would only be
 dropped again."""
-PATIENCE_S: Final = 0.05
-"""If none of the repeated reads finishes within this many seconds, they stop counting toward ``AGAIN_MAX``,
-since their groups may be down."""
+RETRY_WAIT_S: Final = 0.05
+"""If none of the repeated reads finishes within this many seconds, they stop counting toward
+``RETRIES_AT_ONCE_MAX``, since their groups may be down."""
 
 
-class Rereading:
+class ReadRepeater:
     """Runs the reads of one stream or connection. If the client has too much unread, it drops a large answer
     and repeats the read later."""
 
     def __init__(self, unread_bytes: Callable[[], int], drained: Callable[[], Awaitable[None]]) -> None:
         self._unread_bytes: Final = unread_bytes
         self._drained: Final = drained
-        self._line: Final = trio.Lock()
+        self._turn_lock: Final = trio.Lock()
         self._running: Final[set[object]] = set()
         self._first: Final = trio.lowlevel.ParkingLot()
 
@@ -41,7 +41,7 @@ class Rereading:
         answer = await read()
         while len(answer) > SMALL_BYTES and self._unread_bytes() > KEPT_BYTES_MAX:
             del answer
-            await self._turn()
+            await self._wait_for_turn()
             self._running.add(token := object())
             try:
                 answer = await read()
@@ -50,12 +50,12 @@ class Rereading:
                 self._first.unpark()
         return answer
 
-    async def _turn(self) -> None:
-        async with self._line:
-            if len(self._running) >= AGAIN_MAX:
-                with trio.move_on_after(PATIENCE_S) as patience:
+    async def _wait_for_turn(self) -> None:
+        async with self._turn_lock:
+            if len(self._running) >= RETRIES_AT_ONCE_MAX:
+                with trio.move_on_after(RETRY_WAIT_S) as timeout:
                     await self._first.park()
-                if patience.cancelled_caught:
+                if timeout.cancelled_caught:
                     self._running.clear()
             if self._unread_bytes() > KEPT_BYTES_MAX // 2:
                 await self._drained()

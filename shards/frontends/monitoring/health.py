@@ -19,12 +19,12 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
-from quorate.shards.engine.health.readiness import Check, groups_to_replace, is_ready, lacks_quorum
-from quorate.shards.engine.health.reservations import reservation_warnings
-from quorate.shards.frontends.monitoring.measured import MeasuredNode, OnDatabase
-from quorate.shards.replica.system.quotas import count_stale, quotas, reached
+from quorate.shards.engine.health.readiness import Check, find_groups_to_replace, is_ready, lacks_quorum
+from quorate.shards.engine.health.reservations import build_reservation_warnings
+from quorate.shards.frontends.monitoring.measured import DatabaseStatus, MeasuredNode
+from quorate.shards.replica.system.quotas import count_stale, read_quotas, read_reached_quotas
 from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
-from quorate.shards.runtime.process.siblings import foreign_stores, missing_directory
+from quorate.shards.runtime.process.siblings import describe_foreign_stores, describe_missing_directory
 
 INODES_MIN: Final = 1000
 """A node warns if its disk has fewer free inodes than this. It stays ready, since some network file systems
@@ -33,45 +33,52 @@ _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
 _MISSED_USERS: Final = "it has missed a change of users; check its disk and its link to the leader of group 0"
 
 
-def node_checks(node: MeasuredNode) -> list[Check]:
+def run_node_checks(node: MeasuredNode) -> list[Check]:
     """All conditions for a node to be ready. ``/readyz``, its metric and the cluster's verdict use them."""
-    return _node_checks(node, was_ready=node.was_ready())
+    return _run_node_checks(node, was_ready=node.was_ready())
 
 
 def serves_other_groups(node: MeasuredNode) -> bool:
     """Whether only groups without a quorum keep a starting node from being ready."""
-    return not node.engine.ready and is_ready(_node_checks(node, was_ready=True))
+    return not node.engine.ready and is_ready(_run_node_checks(node, was_ready=True))
 
 
-def _node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
-    lacks = missing_directory(node.name, node.data, node.siblings, node.cluster.voters_away)
-    awaited = ", ".join(node.peers.awaited())
+def _run_node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
+    missing = describe_missing_directory(
+        node.name, node.data, node.siblings, node.cluster.disconnected_voters
+    )
+    awaited_peers = ", ".join(node.peers.awaited_peers())
     state = node.engine.cluster
-    replacing = [] if state is None else groups_to_replace(state, node.engine.node)
-    found = [
-        Check("replacement", _groups_text("a lost replica is yet to be replaced", replacing)),
-        Check("peers", awaited and f"it has just started, and has not reached {awaited} yet"),
-        Check("processes", lacks and f"it waits for {lacks}"),
-        Check("directories", foreign_stores(node.data, node.siblings), is_serving=True),
+    replacing = [] if state is None else find_groups_to_replace(state, node.engine.node)
+    node_level_checks = [
+        Check("replacement", _format_group_problem("a lost replica is yet to be replaced", replacing)),
+        Check("peers", awaited_peers and f"it has just started, and has not reached {awaited_peers} yet"),
+        Check("processes", missing and f"it waits for {missing}"),
+        Check("directories", describe_foreign_stores(node.data, node.siblings), is_serving=True),
         Check("users", _MISSED_USERS if node.clients.door.gate.has_missed_users else ""),
     ]
-    return [*(check for check in found if check.problem), *checks(node.engine, was_ready=was_ready)]
+    return [
+        *(check for check in node_level_checks if check.problem),
+        *run_engine_checks(node.engine, was_ready=was_ready),
+    ]
 
 
-def checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
+def run_engine_checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
     """Returns the readiness checks that depend only on the engine. ``was_ready``: whether all groups of the
     node have had leaders at some time since it started."""
-    formed = engine.shard_map is not None
+    is_formed = engine.shard_map is not None
     leaderless = [
         group
         for group, driver in sorted(engine.groups.items())
         if driver.replica.is_voter and not driver.replica.leader and not driver.is_sidelined
     ]
-    outlasts = was_ready and _lack_quorums(engine, leaderless)
-    found = [
-        Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
+    stays_ready = was_ready and _lack_quorums(engine, leaderless)
+    results = [
+        Check(
+            "cluster", "" if is_formed else "the cluster has not formed, or this node has not joined it yet"
+        ),
         Check("store", "the store is temporarily rejecting writes" if engine.writer.is_stalled else ""),
-        Check("groups", _groups_text("no leader", leaderless), is_serving=outlasts),
+        Check("groups", _format_group_problem("no leader", leaderless), is_serving=stays_ready),
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
@@ -79,12 +86,14 @@ def checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
         # Unless the node is sidelined in favour of a healthier one, it stays ready so that clients still
         # reach it.
         problem = f"a write has waited {hung_ms // 1000} s for the disk"
-        found.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
-    if not (engine.ready or outlasts) and is_ready(found):
-        found.append(Check("replicas", "the node is still creating or opening its replicas"))
+        results.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
+    if not (engine.ready or stays_ready) and is_ready(results):
+        results.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
-        found.append(Check("replicas", _groups_text("catching up", engine.catching_up())))
-    return found
+        results.append(
+            Check("replicas", _format_group_problem("catching up", engine.list_groups_catching_up()))
+        )
+    return results
 
 
 def _lack_quorums(engine: Engine, leaderless: Sequence[GroupId]) -> bool:
@@ -95,29 +104,29 @@ def _lack_quorums(engine: Engine, leaderless: Sequence[GroupId]) -> bool:
     return all(lacks_quorum(state, group, engine.node, peers) for group in leaderless)
 
 
-def standby_checks(process: OnDatabase) -> list[Check]:
+def run_standby_checks(process: DatabaseStatus) -> list[Check]:
     """Returns the readiness checks of a process without a running node. Such a process is ready if it could
     take over."""
     is_loading = process.role == "loading" and not process.problem
-    cache = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
-    found = [Check("database", process.problem), Check("cache", cache)]
+    cache_problem = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
+    results = [Check("database", process.problem), Check("cache", cache_problem)]
     # A standby that lacks a state machine stays ready. Otherwise a rolling update that removes an unused
     # state machine would never finish.
-    lack = machines_lack(process)
-    return [*found, Check("machines", lack, is_serving=True)] if lack else found
+    machines_problem = describe_missing_machines(process)
+    return [*results, Check("machines", machines_problem, is_serving=True)] if machines_problem else results
 
 
-def machines_lack(process: OnDatabase) -> str:
+def describe_missing_machines(process: DatabaseStatus) -> str:
     """Returns a message that names the state machines that a standby lacks, and the remedy. Returns an empty
     string if it lacks none."""
-    lacked = ", ".join(process.lacked_machines)
-    return lacked and (
-        f"this process lacks the machine {lacked} of the active process; if that is in use, a takeover ends "
+    missing = ", ".join(process.lacked_machines)
+    return missing and (
+        f"this process lacks the machine {missing} of the active process; if that is in use, a takeover ends "
         "this process or fails the machine's calls: start it with --machine"
     )
 
 
-def standby_text(database: Database) -> str:
+def format_standby_page(database: Database) -> str:
     """The page of a process without a running node: its role, why it waits, and which process is active."""
     role, problem = database["role"], database["problem"]
     if problem:
@@ -148,31 +157,31 @@ def standby_text(database: Database) -> str:
     return "\n".join([*lines, "", "This address also has /metrics, /livez and /readyz.", ""])
 
 
-def _groups_text(what: str, groups: Sequence[int]) -> str:
+def _format_group_problem(problem: str, groups: Sequence[int]) -> str:
     if not groups:
         return ""
-    named = ", ".join(map(str, groups[:GROUPS_NAMED_MAX]))
+    group_list = ", ".join(map(str, groups[:GROUPS_NAMED_MAX]))
     more = len(groups) - GROUPS_NAMED_MAX
-    return f"{what} in group {named}" + (f" and {more} more" if more > 0 else "")
+    return f"{problem} in group {group_list}" + (f" and {more} more" if more > 0 else "")
 
 
-def describe(found: Sequence[Check], *, verbose: bool) -> str:
+def format_checks(results: Sequence[Check], *, verbose: bool) -> str:
     """Returns the body of a ``/readyz`` response: ``ok``, or a line for each problem. With ``verbose``, it
     has a line for each check."""
-    failed = not is_ready(found)
-    if not verbose and not any(check.problem for check in found):
+    failed = not is_ready(results)
+    if not verbose and not any(check.problem for check in results):
         return "ok\n"
     lines = [
         f"[{'!' if check.is_serving else '-'}] {check.name}: {check.problem}"
         if check.problem
         else f"[+] {check.name}: ok"
-        for check in found
+        for check in results
         if verbose or check.problem
     ]
     return "\n".join([*lines, "not ready" if failed else "ready", ""])
 
 
-def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
+def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     """The node's own diagnosis, which ``quorate status`` and the dashboards of all nodes ask for.
     ``dashboard`` is the URL of its dashboard."""
     disk = os.statvfs(node.data)
@@ -187,31 +196,31 @@ def condition(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     if node.database is not None and node.database.warning:
         warnings.append(node.database.warning)
     for address, alarms in node.etcd_alarms.items():
-        if raised := " and ".join(alarms()):
+        if alarm_names := " and ".join(alarms()):
             warnings.append(
-                f"the alarm {raised} blocks writes at its etcd API {address}; `etcdctl alarm disarm` ends it"
+                f"the alarm {alarm_names} blocks writes at its etcd API {address}; `etcdctl alarm disarm` ends it"
             )
     if node.engine.shard_map is not None:
-        warnings += reservation_warnings(node.engine.groups.values(), node.engine.shard_map)
+        warnings += build_reservation_warnings(node.engine.groups.values(), node.engine.shard_map)
     settings = {} if node.engine.cluster is None else node.engine.cluster.settings
-    limits = quotas(settings)  # A limit that was removed counts as reached until the next count.
+    limits = read_quotas(settings)  # A limit that was removed counts as reached until the next count.
     full = {
         namespace: sorted(limits[namespace].keys() & kinds.keys())
-        for namespace, kinds in reached(settings).items()
+        for namespace, kinds in read_reached_quotas(settings).items()
         if limits.get(namespace, {}).keys() & kinds.keys()
     }
     return {
         "problems": [
             [check.name, check.problem]
-            for check in node_checks(node)
+            for check in run_node_checks(node)
             if check.problem and check.name != "replacement"  # The verdict reports that with the groups.
         ],
         "warnings": warnings,
-        "unreachable": node.peers.problems(),
+        "unreachable": node.peers.connection_problems(),
         "full": full,
         "stale_counts": count_stale(node.engine.quota_use),
         "saves_backups": node.cluster.saves_backups,
-        "disk": node.disk(),
+        "disk": node.measure_disk(),
         "dashboard": dashboard,
         "release": VERSION,
         "connections": node.clients.door.connections,

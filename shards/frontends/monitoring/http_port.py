@@ -26,23 +26,28 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from quorate.primitives.runtime.tls_objects import ssl_object_of
-from quorate.router.addresses import numeric_address
+from quorate.router.addresses import parse_ip_address
 from quorate.router.links.network import host_of
-from quorate.router.tls.certificates import explain
+from quorate.router.tls.certificates import explain_tls_error
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.engine.health.readiness import Check, is_ready
 from quorate.shards.frontends.gate.connection_limits import ClientLimits
 from quorate.shards.frontends.gate.door import Door, Visit
 from quorate.shards.frontends.gate.gate import Denied, Gate
-from quorate.shards.frontends.monitoring.dashboard.console import Console
+from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
-from quorate.shards.frontends.monitoring.dashboard.permission import VISIT
-from quorate.shards.frontends.monitoring.health import describe, node_checks, standby_checks, standby_text
-from quorate.shards.frontends.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
-from quorate.shards.frontends.monitoring.metrics import exposition, standby_exposition
+from quorate.shards.frontends.monitoring.dashboard.permission import VISIT_KEY
+from quorate.shards.frontends.monitoring.health import (
+    format_checks,
+    format_standby_page,
+    run_node_checks,
+    run_standby_checks,
+)
+from quorate.shards.frontends.monitoring.measured import CertificateState, DatabaseStatus, MeasuredNode
+from quorate.shards.frontends.monitoring.metrics import encode_metrics, encode_standby_metrics
 from quorate.shards.frontends.monitoring.queue_survey import NodeSurveys
-from quorate.shards.runtime.process.faults import Contained, keep_running
+from quorate.shards.runtime.process.faults import ErrorBoundary, keep_running
 
 CONNECTIONS_MAX: Final = 64
 """The most connections that the endpoint keeps open. A connection counts as authenticated only while a user's
@@ -76,9 +81,9 @@ class HttpPort:
         *,
         needs_tls: bool = False,
         only_health: bool = False,
-        console: Console | None = None,
-        standby: OnDatabase | None = None,
-        certificates: CertificateNews | None = None,
+        console: ClusterPoller | None = None,
+        standby: DatabaseStatus | None = None,
+        certificates: CertificateState | None = None,
         conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
         """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
@@ -91,7 +96,7 @@ class HttpPort:
         metrics, and says at ``/`` what it waits for. If ``conditions`` is given, ``/readyz`` uses it instead
         of the checks of the node or the standby."""
         self._standby: Final = standby
-        self._certificates: Final = certificates or CertificateNews()
+        self._certificates: Final = certificates or CertificateState()
         self._conditions: Final = conditions
         self._node: Final = node
         name = "the port for health checks" if only_health else "the admin endpoint"
@@ -105,16 +110,16 @@ class HttpPort:
         self._config.ssl_handshake_timeout = REQUEST_S
         self._config.keep_alive_timeout = IDLE_S
         self._config.include_server_header = False
-        routes = [Route("/livez", self._live), Route("/readyz", self._ready)]
+        routes = [Route("/livez", self._serve_livez), Route("/readyz", self._serve_readyz)]
         if not only_health and node is not None:
-            routes.append(Route("/metrics", partial(self._metrics, NodeSurveys(node.engine))))
+            routes.append(Route("/metrics", partial(self._serve_metrics, NodeSurveys(node.engine))))
         elif not only_health and standby is not None:
-            routes += [Route("/metrics", self._standby_metrics), Route("/", self._standby_page)]
+            routes += [Route("/metrics", self._serve_standby_metrics), Route("/", self._serve_standby_page)]
         self._console: Final = console
         if console is not None:
             routes += Pages(console, self._door).routes
         self._app: Final = Guard(cast(App, Starlette(routes=routes)), hosts)
-        self._open: Final[set[LimitedStream]] = set()
+        self._open_streams: Final[set[LimitedStream]] = set()
 
     @trio.lowlevel.enable_ki_protection
     async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
@@ -127,7 +132,7 @@ class HttpPort:
                 await trio.sleep_forever()
             finally:
                 # hypercorn shields what it sends from being cancelled, but not from a closed connection.
-                for stream in self._open:
+                for stream in self._open_streams:
                     stream.socket.close()
 
     @trio.lowlevel.enable_ki_protection
@@ -140,44 +145,51 @@ class HttpPort:
         except Denied:
             accepted.socket.close()
             return
-        self._open.add(stream)
+        self._open_streams.add(stream)
         try:
             # Each request handles its own errors. Those caught here come from hypercorn, which raises all
             # kinds of errors for malformed requests.
-            with Contained("a connection to the port for operators", misuse=Exception), stream.work:
-                secured: Any = stream
+            with (
+                ErrorBoundary("a connection to the port for operators", misuse=Exception),
+                stream.cancel_scope,
+            ):
+                transport: Any = stream
                 if self._credentials is not None:
                     tls = self._credentials.accepting
-                    secured = trio.SSLStream(cast(Any, stream), tls, server_side=True, https_compatible=True)
-                    if not await self._shake_hands(visit, secured):
+                    transport = trio.SSLStream(
+                        cast(Any, stream), tls, server_side=True, https_compatible=True
+                    )
+                    if not await self._try_handshake(visit, transport):
                         return
-                certify = cache(partial(self._certify, visit, secured))
-                app = ASGIWrapper(cast(Any, partial(self._handle, stream, visit, certify)))
-                await TCPServer(app, self._config, context, ConnectionState({}), secured).run()
+                check_certificate = cache(partial(self._check_certificate, visit, transport))
+                app = ASGIWrapper(cast(Any, partial(self._handle, stream, visit, check_certificate)))
+                await TCPServer(app, self._config, context, ConnectionState({}), transport).run()
         finally:
             self._door.leave(visit)
-            self._open.discard(stream)
+            self._open_streams.discard(stream)
             stream.socket.close()
 
-    async def _shake_hands(self, visit: Visit, secured: Any) -> bool:
+    async def _try_handshake(self, visit: Visit, tls_stream: Any) -> bool:
         """Performs the TLS handshake and returns whether it succeeded. Records a refused certificate, which
         hypercorn would not do."""
         try:
             with trio.fail_after(REQUEST_S):
-                await secured.do_handshake()
+                await tls_stream.do_handshake()
         except (trio.BrokenResourceError, trio.TooSlowError) as error:
             if isinstance(error.__cause__, ssl.SSLCertVerificationError):
-                self._door.refuse(visit, Denial(Cause.CERTIFICATE, explain(error.__cause__, None)))
+                self._door.refuse(visit, Denial(Cause.CERTIFICATE, explain_tls_error(error.__cause__, None)))
             return False
         return True
 
-    def _certify(self, visit: Visit, secured: Any) -> str | None:
+    def _check_certificate(self, visit: Visit, tls_stream: Any) -> str | None:
         """Passes the client's certificate to the connection's admission control, after the handshake. Returns
         why the certificate is refused, or None if it is accepted or TLS is off."""
         if self._credentials is None:
             return None
         try:
-            objection = self._door.certify(visit, self._credentials.shown(ssl_object_of(secured)))
+            objection = self._door.record_certificate(
+                visit, self._credentials.read_peer_certificate(ssl_object_of(tls_stream))
+            )
         except ValueError as error:
             objection = str(error)
         if objection:
@@ -188,111 +200,114 @@ class HttpPort:
         self,
         stream: LimitedStream,
         visit: Visit,
-        certify: Callable[[], str | None],
+        check_certificate: Callable[[], str | None],
         scope: Scope,
         receive: Receive,
         send: Send,
     ) -> None:
         """Handles a request."""
         app: Any = self._app
-        if objection := certify():
-            app = _plain(f"the client is refused: {objection}\n", 403)
+        if objection := check_certificate():
+            app = _text_response(f"the client is refused: {objection}\n", 403)
         elif stream.requests >= REQUESTS_MAX:
-            app = _plain(f"the connection already has {REQUESTS_MAX} requests under way\n", 429)
-        scope[VISIT] = visit
+            app = _text_response(f"the connection already has {REQUESTS_MAX} requests under way\n", 429)
+        scope[VISIT_KEY] = visit
         stream.requests += 1
         try:
-            await app(scope, receive, partial(stream.answer, send))
+            await app(scope, receive, partial(stream.send_response, send))
         finally:
             stream.requests -= 1
             if not stream.requests:
-                self._door.doubt(visit)
+                self._door.mark_unauthenticated(visit)
 
     # --- Pages ----------------------------------------------------------------------------------------------
 
-    async def _metrics(self, surveys: NodeSurveys, request: Request) -> Response:
+    async def _serve_metrics(self, surveys: NodeSurveys, request: Request) -> Response:
         assert self._node is not None
         # Only the node that leads the cluster reports the cluster's health, since that requires asking all
         # other nodes.
         console = self._console if self._node.cluster.leads_cluster else None
         health = () if console is None else await console.health()
         parts = []
-        for part in exposition(self._node, health, await surveys.take()):
+        for part in encode_metrics(self._node, health, await surveys.take()):
             parts.append(part)
             await trio.lowlevel.checkpoint()  # Let the node's other tasks run between the parts.
         return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
 
-    async def _standby_metrics(self, request: Request) -> Response:
+    async def _serve_standby_metrics(self, request: Request) -> Response:
         assert self._standby is not None
-        parts = standby_exposition(self._standby, self._certificates)
+        parts = encode_standby_metrics(self._standby, self._certificates)
         return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
 
-    async def _standby_page(self, request: Request) -> Response:
+    async def _serve_standby_page(self, request: Request) -> Response:
         assert self._standby is not None
-        page = _plain(standby_text(self._standby.describe()))
+        page = _text_response(format_standby_page(self._standby.describe()))
         # The page quotes text from the database, so browsers must not treat it as HTML.
         page.headers["x-content-type-options"] = "nosniff"
         return page
 
-    async def _live(self, request: Request) -> Response:
+    async def _serve_livez(self, request: Request) -> Response:
         """Always answers ``ok``: any response proves that the event loop is running."""
-        return _plain("ok\n")
+        return _text_response("ok\n")
 
-    async def _ready(self, request: Request) -> Response:
+    async def _serve_readyz(self, request: Request) -> Response:
         if self._conditions is not None:
-            found = self._conditions()
+            results = self._conditions()
         elif self._standby is not None:
-            found = standby_checks(self._standby)
+            results = run_standby_checks(self._standby)
         else:
             assert self._node is not None
-            found = node_checks(self._node)
-        text = describe(found, verbose="verbose" in request.query_params)
-        return _plain(text, 200 if is_ready(found) else 503)
+            results = run_node_checks(self._node)
+        text = format_checks(results, verbose="verbose" in request.query_params)
+        return _text_response(text, 200 if is_ready(results) else 503)
 
 
-def _plain(text: str, status: int = 200) -> Response:
+def _text_response(text: str, status: int = 200) -> Response:
     return PlainTextResponse(text, status, {"cache-control": "no-store"})
 
 
 class LimitedStream:
     """A socket stream with timeouts for receiving a request, for sending and for idling."""
 
-    def __init__(self, stream: trio.SocketStream, ended: Callable[[], Awaitable[None]]) -> None:
-        """``ended`` is called when no more data will arrive."""
+    def __init__(self, stream: trio.SocketStream, on_eof: Callable[[], Awaitable[None]]) -> None:
+        """``on_eof`` is called when no more data will arrive."""
         self.socket: Final = stream.socket
-        self.work: Final = trio.CancelScope()
+        self.cancel_scope: Final = trio.CancelScope()
         """Encloses all tasks that serve the connection. It is needed because hypercorn's HTTP/2 tasks do not
         end when the connection closes."""
-        self._ended: Final = ended
+        self._on_eof: Final = on_eof
         self._stream: Final = stream
-        self._due_s = trio.current_time() + REQUEST_S
-        self._is_asked = True
+        self._deadline_s = trio.current_time() + REQUEST_S
+        self._has_open_request = True
         """Whether a request has begun that has no response yet. Initially True, so the first request must
         arrive within ``REQUEST_S``."""
-        self._receiving: trio.CancelScope | None = None
+        self._receive_scope: trio.CancelScope | None = None
         self.requests = 0
         """How many requests are in progress."""
 
     async def receive_some(self, bytes_max: int | None = None) -> bytes:
         """Returns no bytes at the end of the connection, or if the client has taken too long."""
-        with trio.CancelScope(deadline=self._due_s) as self._receiving, suppress(trio.BrokenResourceError):
+        with (
+            trio.CancelScope(deadline=self._deadline_s) as self._receive_scope,
+            suppress(trio.BrokenResourceError),
+        ):
             data = await self._stream.receive_some(bytes_max)
             if data:
-                if not self._is_asked:
-                    self._is_asked = True
-                    self._due_s = trio.current_time() + REQUEST_S
+                if not self._has_open_request:
+                    self._has_open_request = True
+                    self._deadline_s = trio.current_time() + REQUEST_S
                 return bytes(data)
         # Give a request that is in progress time to finish.
-        self.work.deadline = min(self.work.deadline, trio.current_time() + REQUEST_S)
-        await self._ended()
+        self.cancel_scope.deadline = min(self.cancel_scope.deadline, trio.current_time() + REQUEST_S)
+        await self._on_eof()
         return b""
 
     def abort(self) -> None:
         """Closes the connection and cancels the tasks that serve it."""
         self.socket.close()
-        self.work.cancel()
+        self.cancel_scope.cancel()
 
-    async def answer(self, send: Send, message: MutableMapping[str, Any]) -> None:
+    async def send_response(self, send: Send, message: MutableMapping[str, Any]) -> None:
         """Sends a part of a response, and aborts the connection on a timeout. An HTTP/2 client can stall a
         response even while it keeps reading from the socket."""
         with trio.move_on_after(SEND_S) as limit:
@@ -307,10 +322,10 @@ class LimitedStream:
         if limit.cancelled_caught:
             self.abort()
             raise trio.BrokenResourceError("the client does not read")
-        self._is_asked = False
-        self._due_s = trio.current_time() + IDLE_S
-        if self._receiving is not None:
-            self._receiving.deadline = self._due_s
+        self._has_open_request = False
+        self._deadline_s = trio.current_time() + IDLE_S
+        if self._receive_scope is not None:
+            self._receive_scope.deadline = self._deadline_s
 
     async def wait_send_all_might_not_block(self) -> None:
         """Waits until the underlying stream can take more data. Required by trio's stream interface."""
@@ -349,31 +364,31 @@ class Guard:
         # requests are read, so only those must state a length.
         needs_size = scope["http_version"] == "2" and scope["method"] == "POST"
         refusal: Response | None = None
-        if not self._is_own(host):
-            refusal = _plain(f"this node is not known as {host!r}: use its address\n", 421)
+        if not self._is_own_host(host):
+            refusal = _text_response(f"this node is not known as {host!r}: use its address\n", 421)
         elif b"transfer-encoding" in headers or (needs_size and b"content-length" not in headers):
-            refusal = _plain("the request needs a content-length\n", 411)
+            refusal = _text_response("the request needs a content-length\n", 411)
         elif not size.isdigit() or int(size) > BODY_BYTES_MAX:
-            refusal = _plain(f"the request may have a body of up to {BODY_BYTES_MAX} bytes\n", 413)
+            refusal = _text_response(f"the request may have a body of up to {BODY_BYTES_MAX} bytes\n", 413)
         if refusal is not None:
             await refusal(scope, cast(Any, receive), cast(Any, send))
             return
 
-        async def send_on(message: MutableMapping[str, Any]) -> None:
+        async def send_or_raise(message: MutableMapping[str, Any]) -> None:
             try:
                 await send(message)
             except Exception as error:
                 raise _Unsent(repr(error)) from error
 
-        with Contained(f"the answer to {scope['path']!r}", misuse=_Unsent):  # Starlette sends status 500.
-            await self._app(scope, receive, send_on)
+        with ErrorBoundary(f"the answer to {scope['path']!r}", misuse=_Unsent):  # Starlette sends status 500.
+            await self._app(scope, receive, send_or_raise)
 
-    def _is_own(self, host: str) -> bool:
+    def _is_own_host(self, host: str) -> bool:
         name = host.rpartition("]")[0].removeprefix("[") if host.startswith("[") else host.partition(":")[0]
-        return name.lower().rstrip(".") in self._hosts or numeric_address(name) is not None
+        return name.lower().rstrip(".") in self._hosts or parse_ip_address(name) is not None
 
 
 def host_names(*configured: str) -> list[str]:
     """The names under which clients may reach this host."""
-    own = socket.gethostname()
-    return [*configured, own, own.partition(".")[0]]
+    hostname = socket.gethostname()
+    return [*configured, hostname, hostname.partition(".")[0]]

@@ -12,7 +12,7 @@ from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import GroupReport
 
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 """Interval between checks for the new leader."""
 ATTEMPT_S: Final = 1.5
 """A transfer that has not succeeded in this time has failed, because a leader abandons it after an election
@@ -22,30 +22,32 @@ ATTEMPTS_MAX: Final = 3
 be limited."""
 
 
-async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], group: int, node: int) -> bool:
+async def move_leadership(
+    client: Client, send_request: Callable[..., Awaitable[Any]], group: int, node: int
+) -> bool:
     """Transfers the group's leadership to ``node``, and waits until that node is seen to lead. Returns False
-    if it was the leader already. ``ask`` sends the request, as ``client.admin`` does.
+    if it was the leader already. ``send_request`` sends the request, as ``client.admin`` does.
 
     A request only starts a transfer. The node may miss its turn or lose the election, and the balancer may
     move the leadership on between two checks. So the request is repeated if the node is not seen to lead."""
-    if not await ask("group-transfer", group, node):
+    if not await send_request("group-transfer", group, node):
         return False
     for _ in range(ATTEMPTS_MAX - 1):
         with trio.move_on_after(ATTEMPT_S):
-            await _until_led(client, group, node)
+            await _wait_until_leader(client, group, node)
             return True
         try:
             if not await client.admin("group-transfer", group, node):
                 return True
         except (Unavailable, Overloaded):
             continue  # The election is still in progress, or the node has fallen behind.
-    await _until_led(client, group, node)
+    await _wait_until_leader(client, group, node)
     return True
 
 
-async def _until_led(client: Client, group: int, node: int) -> None:
+async def _wait_until_leader(client: Client, group: int, node: int) -> None:
     while True:
-        described: GroupReport = await retry_refused(lambda: client.admin("group", group), LOOK_S)
-        if described["leader"] == node:
+        report: GroupReport = await retry_refused(lambda: client.admin("group", group), POLL_S)
+        if report["leader"] == node:
             return
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)

@@ -12,10 +12,10 @@ from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.native import ClientServer
-from quorate.shards.replica.telemetry.counts import Durations
+from quorate.shards.replica.telemetry.counts import DurationHistogram
 from quorate.shards.runtime.peers.mux import Mux
 from quorate.shards.runtime.process.audit_file import AuditFile
-from quorate.shards.runtime.process.certificate_expiry import End, end_warnings
+from quorate.shards.runtime.process.certificate_expiry import CertificateExpiry, expiry_warnings
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.shards.storage.store.space import directory_bytes
 
@@ -30,7 +30,7 @@ class ApiCounts(NamedTuple):
     sessions: int = 0
 
 
-class OnDatabase(Protocol):
+class DatabaseStatus(Protocol):
     """The status of a process whose cluster keeps its data in a database. It is a protocol so that nodes
     without a database need not import the implementation."""
 
@@ -51,7 +51,7 @@ class OnDatabase(Protocol):
         """A problem that needs an operator although the process still serves; usually empty."""
 
     @property
-    def commits(self) -> Durations:
+    def commits(self) -> DurationHistogram:
         """The durations of the process's database commits."""
 
     @property
@@ -66,10 +66,10 @@ class OnDatabase(Protocol):
     def relay_key(self) -> bytes:
         """The key with which standbys sign the addresses of the clients that they relay to this process."""
 
-    def others(self, service: str) -> list[tuple[str, str]]:
+    def list_peer_addresses(self, service: str) -> list[tuple[str, str]]:
         """Returns the name of each other running process, with its address for a service such as ``etcd``."""
 
-    def client_is_ahead(self, text: str) -> None:
+    def on_client_ahead(self, text: str) -> None:
         """Records that a client has seen newer data than the database holds. ``text`` describes the
         discrepancy."""
 
@@ -80,13 +80,13 @@ class OnDatabase(Protocol):
         """The database and all processes as plain values, for the status."""
 
 
-class CertificateNews:
+class CertificateState:
     """The state of a node's certificates. The node updates it when the files change."""
 
     __slots__ = ("ends", "flaws", "refusal")
 
     def __init__(self) -> None:
-        self.ends: list[End] = []
+        self.ends: list[CertificateExpiry] = []
         """When the certificates in use expire."""
         self.flaws: list[str] = []
         """Problems of the certificates in use, other than expiry."""
@@ -101,7 +101,7 @@ class CertificateNews:
     @property
     def warnings(self) -> list[str]:
         """All current or imminent problems of the certificates."""
-        return ([self.refusal] if self.refusal else []) + end_warnings(self.ends) + self.flaws
+        return ([self.refusal] if self.refusal else []) + expiry_warnings(self.ends) + self.flaws
 
 
 class MeasuredNode(NamedTuple):
@@ -115,7 +115,7 @@ class MeasuredNode(NamedTuple):
     cluster: ClusterAccess
     audit: AuditFile | None
     """None: the node keeps no audit log."""
-    certificates: CertificateNews
+    certificates: CertificateState
     etcd: dict[str, Callable[[], ApiCounts]]
     """The listeners for the etcd API, by address. They are added as soon as they exist."""
     etcd_alarms: dict[str, Callable[[], list[str]]]
@@ -123,14 +123,14 @@ class MeasuredNode(NamedTuple):
     space."""
     grpc: Callable[[], ApiCounts] | None
     """None: the node does not serve the gRPC API."""
-    database: OnDatabase | None = None
+    database: DatabaseStatus | None = None
     """None: the node keeps its data on its disk."""
     siblings: frozenset[str] = frozenset()
     """The names of the other nodes that run on the same host."""
     was_ready: Callable[[], bool] = bool
     """Returns whether all groups of the node have had leaders at some time since it started."""
 
-    def disk(self) -> DiskSpace:
+    def measure_disk(self) -> DiskSpace:
         """Measures the disk of the node's directory."""
         disk = os.statvfs(self.data)
         return {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize}

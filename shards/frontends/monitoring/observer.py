@@ -17,8 +17,8 @@ from quorate.router.wire.answers import (
     ClaimedPartition,
     Cluster,
     NodeObservation,
-    OfPrimitive,
     PrimitiveDescription,
+    PrimitiveRow,
     RunningPage,
     RunningTask,
     SessionClient,
@@ -29,7 +29,7 @@ CONTENDED_GROUPS_MAX: Final = 32
 """How many groups are asked for their waiting sessions. The groups with the most waiting calls are chosen."""
 
 
-class Observed(NamedTuple):
+class PollResult(NamedTuple):
     """The answers to one poll of the cluster."""
 
     answers: Mapping[int, NodeObservation]
@@ -49,29 +49,29 @@ class Observer:
 
     def __init__(self, ids: SessionIds) -> None:
         self._ids: Final = ids
-        self._waiting: Sequence[int] = ()
+        self._waiting_groups: Sequence[int] = ()
         """The groups with waiting calls, sorted by the number of those calls, highest first."""
         self._may_ask_waiting = True
         """False once the user turns out not to be an administrator; polls then skip the question about
         waiting sessions."""
         self._contended: Final[dict[int, Sequence[ClaimedPartition]]] = {}
         """By group: the partitions for which sessions wait."""
-        self._after: Final[dict[int, tuple[str, int]]] = {}
+        self._journal_positions: Final[dict[int, tuple[str, int]]] = {}
         """By node: its boot id, and the last entry of its journal that has been read."""
 
-    async def look(self, client: Client, nodes: Sequence[int], limit_s: float) -> Observed:
-        """Polls ``nodes`` and the cluster, and returns the answers that arrive within ``limit_s``."""
+    async def look(self, client: Client, nodes: Sequence[int], timeout_s: float) -> PollResult:
+        """Polls ``nodes`` and the cluster, and returns the answers that arrive within ``timeout_s``."""
         answers: dict[int, NodeObservation] = {}
         cluster: list[Cluster] = []
         replicas: dict[int, Sequence[int]] = {}
 
         async def observe(node: int) -> None:
-            boot, after = self._after.get(node, ("", 0))
+            boot, after = self._journal_positions.get(node, ("", 0))
             try:
                 answer: NodeObservation = await client.admin("observe", node, boot, after)
             except QuorateError:
                 return  # The node is shown as down unless it answers a later poll soon.
-            self._after[node] = answer["journal"]["boot"], answer["journal"]["last"]
+            self._journal_positions[node] = answer["journal"]["boot"], answer["journal"]["last"]
             answers[node] = answer
 
         async def ask_cluster() -> None:
@@ -85,33 +85,33 @@ class Observer:
                 groups = (await client.shard_map()).groups
             except QuorateError:
                 return
-            for group, one in groups.items():
-                replicas[int(group)] = [int(node) for _, node in one.replicas]
+            for group, group_info in groups.items():
+                replicas[int(group)] = [int(node) for _, node in group_info.replicas]
 
         # The nodes' answers name the groups with waiting calls, which a second step then asks. The groups
         # from the previous poll are asked in the first step already: a silent node uses up the whole timeout,
         # and the second step would never begin.
-        previous = self._waiting
-        with trio.move_on_after(limit_s):
+        previous_groups = self._waiting_groups
+        with trio.move_on_after(timeout_s):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(ask_cluster)
                 nursery.start_soon(ask_groups)
                 for node in nodes:
                     nursery.start_soon(observe, node)
-                for group in previous:
+                for group in previous_groups:
                     nursery.start_soon(self._ask_waiting, client, group)
             async with trio.open_nursery() as nursery:
-                for group in _most(answers):
-                    if group not in previous:
+                for group in _most_contended_groups(answers):
+                    if group not in previous_groups:
                         nursery.start_soon(self._ask_waiting, client, group)
-        waiting = _most(answers)
+        waiting = _most_contended_groups(answers)
         # The nodes that did not answer may lead groups from the previous poll, so keep those groups.
         if len(answers) < len(nodes):
-            waiting += [group for group in previous if group not in waiting]
-        self._waiting = waiting[:CONTENDED_GROUPS_MAX]
-        contended = [one for group in self._waiting for one in self._contended.get(group, ())]
+            waiting += [group for group in previous_groups if group not in waiting]
+        self._waiting_groups = waiting[:CONTENDED_GROUPS_MAX]
+        contended = [one for group in self._waiting_groups for one in self._contended.get(group, ())]
         contended.sort(key=lambda one: (-len(one["claims"]), one["slot"], one["id"], one["partition"]))
-        return Observed(answers, cluster[0] if cluster else None, contended, replicas)
+        return PollResult(answers, cluster[0] if cluster else None, contended, replicas)
 
     async def _ask_waiting(self, client: Client, group: int) -> None:
         """Asks a group's leader which sessions hold and wait for its primitives. The previous answer stays
@@ -119,59 +119,59 @@ class Observer:
         if not self._may_ask_waiting:
             return
         try:
-            found: list[ClaimedPartition] = await client.admin("contended", group)
-            await add_names(client, found)
+            partitions: list[ClaimedPartition] = await client.admin("contended", group)
+            await add_names(client, partitions)
         except PermissionDenied:
             self._may_ask_waiting = False  # Stop asking, because each refusal adds a line to the audit log.
             return
         except QuorateError:
             return
-        for one in found:
-            self._ids.shorten_all(one["claims"])
-        self._contended[group] = found
+        for partition in partitions:
+            self._ids.shorten_all(partition["claims"])
+        self._contended[group] = partitions
 
 
-def _most(answers: Mapping[int, NodeObservation]) -> list[int]:
+def _most_contended_groups(answers: Mapping[int, NodeObservation]) -> list[int]:
     waiting = sorted(
         (pair for answer in answers.values() for pair in answer["waiting"]), key=lambda pair: -pair[1]
     )
     return [group for group, _ in waiting[:CONTENDED_GROUPS_MAX]]
 
 
-async def add_names(client: Client, found: Sequence[OfPrimitive]) -> None:
+async def add_names(client: Client, rows: Sequence[PrimitiveRow]) -> None:
     """Fills in the missing primitive names of the rows. The name of a partitioned primitive may be stored in
     another group."""
     owners = (await client.shard_map()).owners
 
-    async def ask(one: OfPrimitive) -> None:
-        slot, revision = one["id"]
+    async def fetch_name(row: PrimitiveRow) -> None:
+        slot, revision = row["id"]
         try:
-            one["name"] = await client.admin("name", owners[slot], slot, revision) or None
+            row["name"] = await client.admin("name", owners[slot], slot, revision) or None
         except QuorateError:
             return  # The primitive is shown without its name.
 
     async with trio.open_nursery() as nursery:
-        for one in found:
-            if one["name"] is None:
-                nursery.start_soon(ask, one)
+        for row in rows:
+            if row["name"] is None:
+                nursery.start_soon(fetch_name, row)
 
 
-async def claims_to(
+async def list_claims(
     ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription, partitions_max: int
 ) -> list[Claim]:
     """Returns the claims of the sessions that hold or wait for a primitive, such as a lock: by partition,
     holders first. ``ask`` sends admin requests, like a client's ``admin`` method."""
-    found: list[tuple[int, list[Claim]]] = []
+    claims_by_partition: list[tuple[int, list[Claim]]] = []
 
-    async def ask_partition(at: int, slot: int, group: int) -> None:
-        answer = await ask("claims", group, slot, *info["id"], at)
+    async def ask_partition(index: int, slot: int, group: int) -> None:
+        answer = await ask("claims", group, slot, *info["id"], index)
         ids.shorten_all(answer)
-        found.append((at, answer))
+        claims_by_partition.append((index, answer))
 
     async with trio.open_nursery() as nursery:
-        for one in info["partitions"][:partitions_max]:
-            nursery.start_soon(ask_partition, one["partition"], one["slot"], one["group"])
-    return [claim for _, claims in sorted(found, key=lambda pair: pair[0]) for claim in claims]
+        for partition in info["partitions"][:partitions_max]:
+            nursery.start_soon(ask_partition, partition["partition"], partition["slot"], partition["group"])
+    return [claim for _, claims in sorted(claims_by_partition, key=lambda pair: pair[0]) for claim in claims]
 
 
 async def list_running(
@@ -189,23 +189,25 @@ async def list_running(
     return sorted(tasks, key=lambda task: -math.inf if task["running_s"] is None else -task["running_s"])
 
 
-async def clients_of(client: Client, ids: SessionIds, sessions: Iterable[str]) -> dict[str, SessionClient]:
+async def fetch_session_clients(
+    client: Client, ids: SessionIds, sessions: Iterable[str]
+) -> dict[str, SessionClient]:
     """Returns the name, host and user of each session's client. ``sessions`` and the keys of the result are
     shortened session ids."""
-    known = [whole for session in sessions if (whole := ids.known(session)) is not None]
-    wanted = [bytes.fromhex(session) for session in known]
-    found: dict[str, SessionClient] = {}
+    full_ids = [full_id for session in sessions if (full_id := ids.cached_full_id(session)) is not None]
+    raw_ids = [bytes.fromhex(session) for session in full_ids]
+    by_session: dict[str, SessionClient] = {}
 
     async def ask(node: int) -> None:
         try:
-            clients = await client.admin("clients", node, *wanted)
-            found.update((ids.shorten(session), one) for session, one in clients.items())
+            clients = await client.admin("clients", node, *raw_ids)
+            by_session.update((ids.shorten(session), one) for session, one in clients.items())
         except QuorateError:
             # The node is down, or runs an older release. The clients' names are optional, so ignore it.
             return
 
-    if wanted:
+    if raw_ids:
         async with trio.open_nursery() as nursery:
             for node in (await client.shard_map()).nodes:
                 nursery.start_soon(ask, int(node))
-    return found
+    return by_session

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import trio
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
-from quorate.router.wire.answers import ConsumerFigures, QueueFigures, QueuePage, WorkQueueFigures
+from quorate.router.wire.answers import ConsumerStats, QueuePage, QueueStats, WorkQueueStats
 from quorate.shards.engine.admin.queues import list_queues
 from quorate.shards.engine.engine import Engine
 
@@ -29,10 +29,10 @@ class Survey:
     """The work queues, queues and consumers with the largest backlogs, at most ``most`` of each."""
 
     def __init__(self, most: int = MEASURED_MAX) -> None:
-        self._most: Final = most
-        self.work_queues: Final[list[WorkQueueFigures]] = []
-        self.queues: Final[list[QueueFigures]] = []
-        self.consumers: Final[list[ConsumerFigures]] = []
+        self._rows_max: Final = most
+        self.work_queues: Final[list[WorkQueueStats]] = []
+        self.queues: Final[list[QueueStats]] = []
+        self.consumers: Final[list[ConsumerStats]] = []
         self.left_out: Final = Counter(dict.fromkeys(("work_queue", "queue", "consumer"), 0))
         self.unread_groups = 0
 
@@ -41,9 +41,9 @@ class Survey:
         self.work_queues.extend(page["work_queues"])
         self.queues.extend(page["queues"])
         self.consumers.extend(page["consumers"])
-        cut = {(one["namespace"], one["name"]) for one in page["consumers"] if one["has_more"]}
-        self.left_out["consumer"] += len(cut)
-        if max(len(self.work_queues), len(self.queues), len(self.consumers)) > 2 * self._most:
+        truncated_logs = {(one["namespace"], one["name"]) for one in page["consumers"] if one["has_more"]}
+        self.left_out["consumer"] += len(truncated_logs)
+        if max(len(self.work_queues), len(self.queues), len(self.consumers)) > 2 * self._rows_max:
             self.trim()
 
     def trim(self) -> None:
@@ -54,11 +54,11 @@ class Survey:
 
     def _trim(self, kind: str, rows: list[T], urgency: Callable[[T], tuple[float, ...]]) -> None:
         rows.sort(key=urgency, reverse=True)
-        self.left_out[kind] += len(rows[self._most :])
-        del rows[self._most :]
+        self.left_out[kind] += len(rows[self._rows_max :])
+        del rows[self._rows_max :]
 
 
-def _rate_urgency(queue: WorkQueueFigures) -> tuple[float, ...]:
+def _rate_urgency(queue: WorkQueueStats) -> tuple[float, ...]:
     """Returns the sort key for a work queue's urgency. Dead letters count as a wait of one hour, so that the
     alerts on long waits and on dead letters both keep their queues in the metrics."""
     waited_s = max(queue["oldest_s"] or 0, 3600 if queue["dead"] else 0)
@@ -70,9 +70,9 @@ class NodeSurveys:
 
     def __init__(self, engine: Engine) -> None:
         self._engine: Final = engine
-        self._turn: Final = trio.Lock()
-        self._last = Survey()
-        self._next_s = 0.0
+        self._lock: Final = trio.Lock()
+        self._last_survey = Survey()
+        self._next_survey_s = 0.0
         self._empty_at: dict[GroupId, int] = {}
         """By group without queues: its applied index at that time. The group is skipped until that index
         changes."""
@@ -80,14 +80,14 @@ class NodeSurveys:
     async def take(self) -> Survey:
         """Runs a new survey and returns it, or returns the last one if surveys would take too much CPU time.
         The node's other tasks run between the pages."""
-        async with self._turn:
-            if trio.current_time() >= self._next_s:
+        async with self._lock:
+            if trio.current_time() >= self._next_survey_s:
                 began_s, cpu_s = trio.current_time(), time.thread_time()
-                self._last = await self._survey(began_s + SURVEY_S)
-                self._next_s = began_s + (time.thread_time() - cpu_s) / CPU_SHARE
-            return self._last
+                self._last_survey = await self._run_survey(began_s + SURVEY_S)
+                self._next_survey_s = began_s + (time.thread_time() - cpu_s) / CPU_SHARE
+            return self._last_survey
 
-    async def _survey(self, deadline_s: float) -> Survey:
+    async def _run_survey(self, deadline_s: float) -> Survey:
         engine, survey, empty_at = self._engine, Survey(), dict[GroupId, int]()
         for group, driver in list(engine.groups.items()):
             applied, is_empty = driver.applying.applied, True

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
 from quorate.shards.replica.telemetry.counts import CallCounts
-from quorate.shards.runtime.process.config import Address, NodeConfig, address_text
+from quorate.shards.runtime.process.config import Address, NodeConfig, format_host_port
 
 _LIMITS: Final = {
     "open_files": resource.RLIMIT_NOFILE,
@@ -21,20 +21,20 @@ _LIMITS: Final = {
 }
 
 
-def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
+def build_report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
     """The node's report, as plain values."""
     counts = node.engine.counts
-    found: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "name": config.name,
         "python": platform.python_version(),
         "system": platform.platform(),
         "processors": os.cpu_count(),
         "settings": {
-            "listen": _text(config.listen),
-            "peer": _text(config.peer),
-            "admin": _text(config.admin),
-            "health": _text(config.health),
-            "advertise": _text(config.advertise),
+            "listen": _format_address(config.listen),
+            "peer": _format_address(config.peer),
+            "admin": _format_address(config.admin),
+            "health": _format_address(config.health),
+            "advertise": _format_address(config.advertise),
             "groups": config.groups or "auto",
             "replicas": config.replicas,
             "together": config.together,
@@ -50,34 +50,34 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
             },
         },
         "limits": {name: list(resource.getrlimit(limit)) for name, limit in _LIMITS.items()},
-        "disk": node.disk(),
+        "disk": node.measure_disk(),
         "connections": node.clients.door.connections,
         "connections_refused": node.clients.door.refused.over_limit,
         "connections_failed": node.clients.door.refused.failed,
         "watches": node.engine.watches.streams,
-        "watches_lost": node.engine.watches.lost,
+        "watches_lost": node.engine.watches.compacted_count,
         "store_stalled": node.engine.writer.is_stalled,
         "queued_bytes": {name: queue.queued_bytes for name, queue in node.peers.statistics().items()},
-        "elections_won": counts.elected,
+        "elections_won": counts.elections_won,
         "leaderships_lost": counts.leaderships_lost,
         "entries_applied": counts.entries,
         "slow_calls": counts.slow.count,
         "refusals": {str(code): count for code, count in enumerate(counts.refused) if count},
-        "commands": {str(type_): _calls(calls) for type_, calls in counts.commands.items()},
-        "queries": {str(type_): _calls(calls) for type_, calls in counts.queries.items()},
+        "commands": {str(type_): _describe_calls(calls) for type_, calls in counts.commands.items()},
+        "queries": {str(type_): _describe_calls(calls) for type_, calls in counts.queries.items()},
     }
     if config.admin is not None:  # The metrics libraries are loaded only on nodes with an admin endpoint.
-        from quorate.shards.frontends.monitoring.metrics import exposition
+        from quorate.shards.frontends.monitoring.metrics import encode_metrics
 
-        found["metrics"] = b"".join(exposition(node)).decode()
-    return found
-
-
-def _text(address: Address | None) -> str | None:
-    return None if address is None else address_text(address)
+        fields["metrics"] = b"".join(encode_metrics(node)).decode()
+    return fields
 
 
-def _calls(calls: CallCounts) -> dict[str, object]:
+def _format_address(address: Address | None) -> str | None:
+    return None if address is None else format_host_port(address)
+
+
+def _describe_calls(calls: CallCounts) -> dict[str, object]:
     return {
         "outcomes": {str(code): count for code, count in enumerate(calls.outcomes) if count},
         "durations": list(calls.durations.buckets),

@@ -11,30 +11,30 @@ from quorate.shards.engine.health.rates import Statuses
 RELEASE_CHARS_MAX: Final = 40
 
 
-def shown_release(told: object) -> str | None:
+def sanitize_release(reported: object) -> str | None:
     """The version that another process has reported, as one short line; None if it has reported none."""
-    if not isinstance(told, str) or not told:
+    if not isinstance(reported, str) or not reported:
         return None
-    text = told if len(told) <= RELEASE_CHARS_MAX else told[: RELEASE_CHARS_MAX - 1] + "…"
+    text = reported if len(reported) <= RELEASE_CHARS_MAX else reported[: RELEASE_CHARS_MAX - 1] + "…"
     return "".join([character if character.isprintable() else "?" for character in text])
 
 
-def release_in(answer: Mapping[str, object]) -> str | None:
+def read_release(answer: Mapping[str, object]) -> str | None:
     """Returns the sanitized release version in a node's answer or row, or None. It takes an untyped mapping,
     because compiled code would fail on a wrong type in a TypedDict's key."""
-    return shown_release(answer.get("release"))
+    return sanitize_release(answer.get("release"))
 
 
-def known_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
+def collect_feature_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
     """By node: the highest feature level that its release supports; 0 if it answers but is too old to report
     it, and None if no node knows. ``nodes``: the cluster's nodes, as one node sees them. ``statuses``: the
     status of each node that answered."""
-    heard: dict[int, int] = {}
+    reported_by_any: dict[int, int] = {}
     for status in statuses.values():
         for row in status["nodes"]:
             if level := row.get("level"):
-                heard[row["node"]] = level
-    levels = {one["node"]: one.get("level") or heard.get(one["node"]) for one in nodes}
+                reported_by_any[row["node"]] = level
+    levels = {one["node"]: one.get("level") or reported_by_any.get(one["node"]) for one in nodes}
     for node, status in statuses.items():
         reported = {row["node"]: row.get("level") for row in status["nodes"]}
         levels[node] = reported.get(node) or levels.get(node) or 0

@@ -17,10 +17,10 @@ from weakref import ref
 import anyio
 
 from quorate.router.client.driver import CONNECT_SECONDS
-from quorate.router.client.outages import refresh
-from quorate.router.links.asynciolink import AsyncioLink, dial_tcp, link_over, runs_here
+from quorate.router.client.outages import refresh_credentials
+from quorate.router.links.asynciolink import AsyncioLink, dial_tcp, is_running_in, make_link
 from quorate.shards.node.embedded.node_thread import NodeThread
-from quorate.shards.runtime.process.config import NodeConfig, credentials_of
+from quorate.shards.runtime.process.config import NodeConfig, load_credentials
 
 CANCEL_AGAIN_S: Final = 0.5
 _NEVER_S: Final = 10 * 365 * 86_400.0
@@ -36,11 +36,11 @@ class AsyncioNode:
 
     def __init__(self, config: NodeConfig) -> None:
         self._loop: Final = asyncio.get_running_loop()
-        self._credentials: Final = credentials_of(config)
+        self._credentials: Final = load_credentials(config)
         self._thread: Final = NodeThread(config)
-        self._started: Final = self._done(self._thread.started)
-        self._ready: Final = self._done(self._thread.ready)
-        self._ended: Final = self._done(self._thread.ended)
+        self._started: Final = self._event_for(self._thread.started)
+        self._ready: Final = self._event_for(self._thread.ready)
+        self._ended: Final = self._event_for(self._thread.ended)
         self._task: asyncio.Task[Any] | None = None
         """The task to cancel if the node fails."""
         self._cancels = 0
@@ -62,20 +62,20 @@ class AsyncioNode:
     async def dial(self, address: str) -> AsyncioLink:
         """Connects a client to the node at ``address``: to this node by a socket pair, to others by TCP."""
         if address == self.address:
-            return await link_over(self._thread.connect())
+            return await make_link(self._thread.connect())
         if self._credentials is not None:
-            refresh(self._credentials)
+            refresh_credentials(self._credentials)
         return await dial_tcp(address, CONNECT_SECONDS, self._credentials)
 
-    def _done(self, future: Future[Any]) -> asyncio.Event:
+    def _event_for(self, future: Future[Any]) -> asyncio.Event:
         """Returns an asyncio event that is set when a future of the node's thread is done."""
         event = asyncio.Event()
 
-        def tell(_: object) -> None:
+        def set_event(_: object) -> None:
             with suppress(RuntimeError):  # The event loop is closed.
                 self._loop.call_soon_threadsafe(event.set)
 
-        future.add_done_callback(tell)
+        future.add_done_callback(set_event)
         return event
 
     # --- The block ------------------------------------------------------------------------------------
@@ -91,7 +91,7 @@ class AsyncioNode:
         if self._thread.started.exception() is not None:
             await self.__aexit__(None, None, None)
         self._task = asyncio.current_task()
-        self._thread.ended.add_done_callback(self._node_ended)
+        self._thread.ended.add_done_callback(self._on_node_ended)
         return self
 
     async def __aexit__(
@@ -100,7 +100,7 @@ class AsyncioNode:
         task, self._task = self._task, None
         self._thread.stop()
         try:
-            if kind is not GeneratorExit and runs_here(self._loop):
+            if kind is not GeneratorExit and is_running_in(self._loop):
                 await self._wait_ended()
         finally:
             self._thread.join()
@@ -126,7 +126,7 @@ class AsyncioNode:
         if cancelled is not None:
             raise cancelled
 
-    def _node_ended(self, ended: Future[None]) -> None:
+    def _on_node_ended(self, ended: Future[None]) -> None:
         """Cancels the block if the node has failed. Called in the node's thread."""
         if ended.exception() is not None:
             with suppress(RuntimeError):  # The event loop is closed.

@@ -34,13 +34,13 @@ class NodeThread:
         self._token: trio.lowlevel.TrioToken | None = None
         self._node: RunningNode | None = None
         self._is_stopping = False
-        self.started: Final[Future[str]] = _uncancellable()
+        self.started: Final[Future[str]] = _new_uncancellable_future()
         """Resolves to the node's ``host:port`` for clients, once the store is open and the node listens.
         Fails if the node ends before that."""
-        self.ready: Final[Future[None]] = _uncancellable()
+        self.ready: Final[Future[None]] = _new_uncancellable_future()
         """Done once every local group has a leader and the node serves clients. Fails if the node ends before
         that."""
-        self.ended: Final[Future[None]] = _uncancellable()
+        self.ended: Final[Future[None]] = _new_uncancellable_future()
         """Done once the node has ended and its store is closed. Has the error if the node could not start or
         had to stop; see :func:`~quorate.shards.node.node.run_node`."""
 
@@ -52,32 +52,32 @@ class NodeThread:
     def start(self) -> None:
         """Starts the thread, and returns at once."""
         self._thread.start()
-        _running.add(self)
+        _running_nodes.add(self)
 
     def connect(self) -> socket.socket:
         """Connects to the node, and returns the client's end of the connection. Raises ConnectionRefusedError
         if the node does not run."""
-        near, far = socket.socketpair()
+        client_end, node_end = socket.socketpair()
         try:
-            self._call(self._serve, far)
+            self._call_soon(self._serve, node_end)
         except ConnectionRefusedError:
-            near.close()
-            far.close()
+            client_end.close()
+            node_end.close()
             raise
-        return near
+        return client_end
 
     def stop(self) -> None:
         """Stops the node, and returns at once. The node first hands over its leaderships, if another node can
         lead. Has no effect if the node has ended."""
         self._is_stopping = True
         with suppress(ConnectionRefusedError):
-            self._call(self._scope.cancel)
+            self._call_soon(self._scope.cancel)
 
     def join(self) -> None:
         """Waits for the end of the thread. Blocks."""
         self._thread.join()
 
-    def _call(self, call: Callable[..., object], *arguments: Any) -> None:
+    def _call_soon(self, call: Callable[..., object], *arguments: Any) -> None:
         """Schedules ``call`` on the node's event loop. Raises ConnectionRefusedError if the node does not
         run."""
         token = self._token
@@ -96,10 +96,10 @@ class NodeThread:
             trio.run(self._main)
         except BaseException as raised:  # The futures pass this error on to every caller that waits for them.
             error = raised
-        early = error or Unavailable("the node was stopped before it served")
+        startup_error = error or Unavailable("the node was stopped before it served")
         for future in (self.started, self.ready):
             if not future.done():
-                future.set_exception(early)
+                future.set_exception(startup_error)
         if error is None:
             self.ended.set_result(None)
         else:
@@ -109,11 +109,11 @@ class NodeThread:
         self._token = trio.lowlevel.current_trio_token()
         if self._is_stopping:  # stop() sets this before it reads the token, so no stop is missed.
             return
-        status: Any = SimpleNamespace(started=self._begin)  # Used as a trio.TaskStatus.
+        status: Any = SimpleNamespace(started=self._on_started)  # Used as a trio.TaskStatus.
         with self._scope:
             await run_node(self._config, task_status=status)
 
-    def _begin(self, node: RunningNode) -> None:
+    def _on_started(self, node: RunningNode) -> None:
         self._node = node
         self.started.set_result(node.address)
         trio.lowlevel.spawn_system_task(self._wait_ready, node)
@@ -131,14 +131,14 @@ class NodeThread:
             self._node.serve(connected)
 
 
-def _uncancellable() -> Future[Any]:
+def _new_uncancellable_future() -> Future[Any]:
     """Returns a future that its waiters cannot cancel."""
     future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
     return future
 
 
-_running: Final[WeakSet[NodeThread]] = WeakSet()
+_running_nodes: Final[WeakSet[NodeThread]] = WeakSet()
 """The nodes whose threads have started. A running thread keeps its node in this weak set."""
 
 
@@ -146,11 +146,11 @@ _running: Final[WeakSet[NodeThread]] = WeakSet()
 def _stop_all() -> None:
     """Stops the nodes of programs that end without leaving their blocks. Python would otherwise freeze the
     threads while they use the store."""
-    nodes = tuple(_running)
+    nodes = tuple(_running_nodes)
     for node in nodes:
         node.stop()
     for node in nodes:
         node.join()
 
 
-os.register_at_fork(after_in_child=_running.clear)  # A forked child has none of the threads.
+os.register_at_fork(after_in_child=_running_nodes.clear)  # A forked child has none of the threads.

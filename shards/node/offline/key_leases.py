@@ -21,7 +21,7 @@ _TABLES: Final = {
 }
 
 
-def _leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> Iterator[tuple[int, int]]:
+def _iter_leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> Iterator[tuple[int, int]]:
     """Yields the id and the time to live of each lease of a partition that lasts at most ``ttl_ms_max``. A
     session's lease has a time to live of 0."""
     if type_ in _TABLES:
@@ -34,15 +34,15 @@ def _leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> I
 def longest_ttl_ms(state: StateView, type_: int, prefix: bytes) -> int:
     """Returns the longest time to live, up to ``TTL_MS_MAX``, among the leases of the partition whose rows
     have this prefix; 0 if there is none."""
-    return max([ttl_ms for _, ttl_ms in _leases(state, type_, prefix, TTL_MS_MAX)], default=0)
+    return max([ttl_ms for _, ttl_ms in _iter_leases(state, type_, prefix, TTL_MS_MAX)], default=0)
 
 
-def revoke_short(
+def revoke_short_leases(
     applier: Applier, state: StateView, type_: int, prefix: bytes, waited_s: float, flush: Callable[[], None]
 ) -> None:
     """Revokes a partition's leases whose time to live is at most ``TTL_MS_MAX`` or at most ``waited_s``, in
     the order of their ids. ``flush`` writes the applier's changes. Raises :class:`StoreDamaged`."""
-    for lease, _ in list(_leases(state, type_, prefix, max(TTL_MS_MAX, 1000 * waited_s))):
+    for lease, _ in list(_iter_leases(state, type_, prefix, max(TTL_MS_MAX, 1000 * waited_s))):
         _, _, revoke = _TABLES[type_]
         if not applier.run_offline(prefix, revoke, lease):
             raise StoreDamaged(f"group {applier.group} cannot revoke the lease {lease}: use another backup")

@@ -23,18 +23,18 @@ from quorate.primitives.wire.records import (
 from quorate.raftgroup.types import Entry, EntryKind
 from quorate.shards.replica.interfaces.store import StoreDamaged
 
-_NO_MOVE: Final = (1 << 63) - 1
+_DROP_MOVE_ID: Final = (1 << 63) - 1
 """The id of the artificial move by which a group drops slots that belong to another group."""
-_ARRIVED: Final = 1 << 32
+_ACTIVATED_EPOCH: Final = 1 << 32
 """The epoch assumed for a slot that an unapplied entry activates. It is higher than any real one."""
 
 
 def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
     """Returns the slots that a group owns after these entries, with their epochs. It does not apply the
     entries, since that would write to the store."""
-    slots = applier.slots.owned()
+    slots = applier.slots.list_owned()
     frozen = {move: one.slots for move, one in applier.slots.frozen.items()}
-    for record in _moves(entries):
+    for record in _iter_move_records(entries):
         if record.step == MoveStep.FREEZE:
             frozen[record.move] = decode_slots(record.body)
         elif record.step == MoveStep.THAW:
@@ -45,11 +45,11 @@ def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
         elif record.step == MoveStep.ACTIVATE:
             count = ACTIVATION.unpack_from(record.body)[3] & (1 << LEVEL_SHIFT) - 1
             times = record.body[ACTIVATION.size : ACTIVATION.size + count * SLOT_TIME.size]
-            slots.update({slot: _ARRIVED for slot, _ in SLOT_TIME.iter_unpack(times)})
+            slots.update({slot: _ACTIVATED_EPOCH for slot, _ in SLOT_TIME.iter_unpack(times)})
     return slots
 
 
-def _moves(entries: Iterable[Entry]) -> Iterator[Move]:
+def _iter_move_records(entries: Iterable[Entry]) -> Iterator[Move]:
     for entry in entries:
         if entry.kind == EntryKind.NORMAL:
             for data in decode_entry(entry.data)[1]:
@@ -57,23 +57,25 @@ def _moves(entries: Iterable[Entry]) -> Iterator[Move]:
                     yield record
 
 
-def keep_only(
+def keep_only_slots(
     applier: Applier, kept: Container[int], flush: Callable[[], None], *, spared: Container[int] = ()
 ) -> None:
     """Aborts a group's outgoing moves except the ``spared`` ones, and deletes its slots that are not in
     ``kept``. ``flush`` writes the applier's changes."""
     for move, frozen in list(applier.slots.frozen.items()):
         if move not in spared:
-            apply_whole(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
-    foreign = {slot: epoch for slot, epoch in applier.slots.owned().items() if slot not in kept}
+            apply_or_raise(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
+    foreign = {slot: epoch for slot, epoch in applier.slots.list_owned().items() if slot not in kept}
     if foreign:
-        apply_whole(applier, [encode_move(Move(MoveStep.FREEZE, _NO_MOVE, 1, 0, encode_slots(foreign)))])
+        apply_or_raise(
+            applier, [encode_move(Move(MoveStep.FREEZE, _DROP_MOVE_ID, 1, 0, encode_slots(foreign)))]
+        )
         flush()
-        apply_whole(applier, [encode_move(Move(MoveStep.RELEASE, _NO_MOVE, 1, 0, b""))])
+        apply_or_raise(applier, [encode_move(Move(MoveStep.RELEASE, _DROP_MOVE_ID, 1, 0, b""))])
         flush()
 
 
-def apply_whole(applier: Applier, records: list[bytes]) -> None:
+def apply_or_raise(applier: Applier, records: list[bytes]) -> None:
     """Applies records that are in no log. Raises :class:`StoreDamaged` if one is refused."""
     applied = applier.apply(encode_entry(applier.log_time_ms, records))
     for answer in applied.answers:

@@ -12,31 +12,31 @@ from __future__ import annotations
 from collections.abc import Container
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.wire.attempt_records import NodeOp, node_record
+from quorate.primitives.wire.attempt_records import NodeOp, encode_node_record
 from quorate.primitives.wire.records import Move, MoveStep, encode_move, encode_slots
-from quorate.shards.node.offline.ownership import apply_whole
+from quorate.shards.node.offline.ownership import apply_or_raise
 
 
-def committed_in(applier: Applier) -> set[bytes]:
+def find_committed_attempts(applier: Applier) -> set[bytes]:
     """Returns the ids of the transaction attempts for which a group has decision rows."""
     return {attempt for decided in applier.two_phase.decisions.values() for attempt in decided}
 
 
 def settle(applier: Applier, committed: Container[bytes]) -> None:
     """Ends all reservations and pauses of a group. Raises :class:`StoreDamaged`."""
-    records = [node_record(NodeOp.RESUME, [token]) for token in applier.two_phase.pauses.tokens]
+    records = [encode_node_record(NodeOp.RESUME, [token]) for token in applier.two_phase.pauses.tokens]
     records += [
-        node_record(NodeOp.FINISH_ALL, [slot, attempt in committed], attempt)
-        for slot in sorted(applier.reserved)
-        for attempt in sorted(applier.reserved[slot].held)
+        encode_node_record(NodeOp.FINISH_ALL, [slot, attempt in committed], attempt)
+        for slot in sorted(applier.reserved_slots)
+        for attempt in sorted(applier.reserved_slots[slot].held)
     ]
     for move, frozen in applier.slots.frozen.items():
         # Thaw the move's slots to settle their reservations, then freeze them again so that the move
         # continues. Either it copies the slots again, or its target already has them and settles them in the
         # same way.
-        if not applier.reserved.keys().isdisjoint(frozen.slots):
+        if not applier.reserved_slots.keys().isdisjoint(frozen.slots):
             thaw = Move(MoveStep.THAW, move, frozen.attempt, 0, b"")
             freeze = Move(MoveStep.FREEZE, move, frozen.attempt, 0, encode_slots(frozen.slots))
             records = [encode_move(thaw), *records, encode_move(freeze)]
     for record in records:
-        apply_whole(applier, [record])
+        apply_or_raise(applier, [record])

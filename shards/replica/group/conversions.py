@@ -19,7 +19,7 @@ from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import Command, CommandBatch
 
-_CONVERTING: Final = (Op.CALL, Op.UPGRADE, Op.RETRY)
+_CONVERTING_OPS: Final = (Op.CALL, Op.UPGRADE, Op.RETRY)
 
 
 class Conversions:
@@ -34,27 +34,27 @@ class Conversions:
         many commands may arrive before the first is applied."""
         self._revision = 0
 
-    def check(self, applier: Applier, request: Command | CommandBatch, running: int) -> None:
-        """Raises :class:`Refused` if ``request`` would convert the rows of the version ``running`` too
-        slowly. Classes without ``version=`` pass, as in older releases."""
-        if not running or request.op not in _CONVERTING:
+    def check(self, applier: Applier, request: Command | CommandBatch, running_version: int) -> None:
+        """Raises :class:`Refused` if ``request`` would convert the rows of the version ``running_version``
+        too slowly. Classes without ``version=`` pass, as in older releases."""
+        if not running_version or request.op not in _CONVERTING_OPS:
             return
         for args in [request.args] if isinstance(request, Command) else request.args:
-            if args[1] > running and is_declared(CLASSES.get((args[0], args[1]))):
-                self._try(applier, request, args[0], args[1], running)
+            if args[1] > running_version and is_declared(CLASSES.get((args[0], args[1]))):
+                self._check_conversion(applier, request, args[0], args[1], running_version)
 
-    def _try(
-        self, applier: Applier, request: Command | CommandBatch, name: str, version: int, running: int
+    def _check_conversion(
+        self, applier: Applier, request: Command | CommandBatch, name: str, version: int, running_version: int
     ) -> None:
         if self._revision != applier.revision:
             self._revision = applier.revision
             self._passed.clear()
         if (request.primitive, version) in self._passed:
             return
-        if place := applier.rehearse(request, Op.UPGRADE, [name, version]):
+        if slow_location := applier.rehearse(request, Op.UPGRADE, [name, version]):
             text = (
-                f"the conversion to version {version} takes too much CPU time in {place}, so the state "
-                f"machine keeps version {running}: give a new version its own from_{running}, which does the "
+                f"the conversion to version {version} takes too much CPU time in {slow_location}, so the state "
+                f"machine keeps version {running_version}: give a new version its own from_{running_version}, which does the "
                 "work in parts with self.after"
             )
             raise Refused(Code.MACHINE_FAILED, text)

@@ -78,7 +78,7 @@ class FollowerReads:
         "_proven_ms",
         "_rounds",
         "_waiting",
-        "has_left",
+        "has_leftover",
         "has_waiting",
         "patience",
     )
@@ -88,7 +88,7 @@ class FollowerReads:
         self._waiting: list[WaitingQuery] = []
         self.has_waiting = False
         """Whether any query waits."""
-        self.has_left = False
+        self.has_leftover = False
         """Whether a query that could be answered was left for the next round."""
         self.patience = 1.0
         """The factor that scales ``WAIT_MS`` and ``ROUND_MS`` for stale reads. It grows with the election
@@ -102,7 +102,7 @@ class FollowerReads:
         """The applied state is proven to contain all writes that were committed before this time; None if
         nothing is proven."""
 
-    def number_from(self, number: int) -> None:
+    def set_first_number(self, number: int) -> None:
         """Sets the number from which requests for the leader's commit index are counted. Each start of the
         node uses different numbers, so that a late reply from before a restart matches no new request."""
         self._number = number
@@ -120,16 +120,17 @@ class FollowerReads:
         """Returns the origins of all queries that wait, and forgets them."""
         origins = [pending.origin for pending in self._waiting] + [origin for origin, _ in self._new]
         self._waiting, self._new = [], []
-        self.has_waiting = self.has_left = False
+        self.has_waiting = self.has_leftover = False
         return origins
 
     def put_back(self, pending: WaitingQuery) -> None:
-        """Requeues a read that :meth:`due` yielded but that the caller has no capacity to answer in this
-        round. Call it before taking the next read from :meth:`due`, so that the reads keep their order."""
+        """Requeues a read that :meth:`pop_due` yielded but that the caller has no capacity to answer in this
+        round. Call it before taking the next read from :meth:`pop_due`, so that the reads keep their
+        order."""
         self._waiting.append(pending)
-        self.has_left = True
+        self.has_leftover = True
 
-    def due(
+    def pop_due(
         self, now_ms: int, applied: Index, revision: int, *, leads: bool
     ) -> Iterator[tuple[WaitingQuery, ReadDecision]]:
         """Removes and yields the waiting reads that the local state is now fresh enough for, and the reads to
@@ -140,7 +141,7 @@ class FollowerReads:
         with the decision ``BEHIND``, and the caller serves it as a linearizable read.
         """
         self._take_proofs(applied)
-        self.has_left = False
+        self.has_leftover = False
         waiting = [*self._waiting, *(WaitingQuery(origin, query, now_ms) for origin, query in self._new)]
         self._new.clear()
         self._waiting = []
@@ -148,13 +149,13 @@ class FollowerReads:
             query, wait_ms = pending.query, WAIT_MS
             if query.read == Read.STALE:
                 wait_ms = int(WAIT_MS * self.patience)
-                good, otherwise = self._is_fresh(pending), ReadDecision.UNPROVEN
+                can_serve, refusal = self._is_fresh(pending), ReadDecision.UNPROVEN
             else:
-                good, otherwise = revision >= query.bound, ReadDecision.BEHIND
-            if good:
+                can_serve, refusal = revision >= query.bound, ReadDecision.BEHIND
+            if can_serve:
                 yield pending, ReadDecision.SERVE
-            elif now_ms >= pending.arrived_ms + wait_ms or (leads and otherwise is ReadDecision.BEHIND):
-                yield pending, otherwise
+            elif now_ms >= pending.arrived_ms + wait_ms or (leads and refusal is ReadDecision.BEHIND):
+                yield pending, refusal
             else:
                 self._waiting.append(pending)
         self.has_waiting = bool(self._waiting)
@@ -182,13 +183,13 @@ class FollowerReads:
             del rounds[next(iter(rounds))]
         return self._number
 
-    def round_confirmed(self, number: int, index: Index) -> None:
+    def on_round_confirmed(self, number: int, index: Index) -> None:
         """Handles the leader's reply to the request ``number`` for its commit index. Once this replica has
         applied ``index``, its state is known to be at least as fresh as the time of that request."""
         began_ms = self._rounds.get(number)
         if began_ms is not None:
-            for earlier in [known for known in self._rounds if self._rounds[known] <= began_ms]:
-                del self._rounds[earlier]
+            for earlier_number in [known for known in self._rounds if self._rounds[known] <= began_ms]:
+                del self._rounds[earlier_number]
             self._proofs = [*self._proofs[-ROUNDS_MAX:], _ProvenState(began_ms, index)]
 
     def _take_proofs(self, applied: Index) -> None:

@@ -16,11 +16,11 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import U32
 from quorate.shards.replica.interfaces.store import StateView
 
-ROWS_A_SLICE: Final = 500
-BYTES_A_SLICE: Final = 1 << 20
-"""One step of hashing ends after ``ROWS_A_SLICE`` rows or this many bytes, whichever comes first."""
+ROWS_PER_SLICE: Final = 500
+BYTES_PER_SLICE: Final = 1 << 20
+"""One step of hashing ends after ``ROWS_PER_SLICE`` rows or this many bytes, whichever comes first."""
 DIGEST_BYTES: Final = 16
-_ASKING: Final = struct.Struct(">I16sQ")
+_REQUESTER: Final = struct.Struct(">I16sQ")
 """The start of a nonce: the node that asked for the hashes, its boot id, and the number of its request."""
 _WINDOW: Final = struct.Struct(">II")
 """The optional rest of a nonce: the maximum rows and bytes to hash. The first key to hash follows."""
@@ -50,19 +50,19 @@ class Nonce(NamedTuple):
     def encode(self) -> bytes:
         """Encodes this request that all replicas hash their state. The bytes go into the ``nonce`` field of
         the log record that carries the request."""
-        asking = _ASKING.pack(self.node, self.boot_id, self.number)
+        requester = _REQUESTER.pack(self.node, self.boot_id, self.number)
         if self.rows_max == NO_LIMIT:
-            return asking
-        return asking + _WINDOW.pack(self.rows_max, self.bytes_max) + self.start
+            return requester
+        return requester + _WINDOW.pack(self.rows_max, self.bytes_max) + self.start
 
 
 def decode_nonce(nonce: bytes) -> Nonce | None:
     """Decodes a request that all replicas hash their state, from the ``nonce`` field of the log record that
     carries it. Returns None if the bytes have another format."""
-    if len(nonce) < _ASKING.size:
+    if len(nonce) < _REQUESTER.size:
         return None
-    node, boot_id, number = _ASKING.unpack_from(nonce)
-    rest = nonce[_ASKING.size :]
+    node, boot_id, number = _REQUESTER.unpack_from(nonce)
+    rest = nonce[_REQUESTER.size :]
     if not rest:
         return Nonce(node, boot_id, number)
     if len(rest) < _WINDOW.size:
@@ -93,25 +93,25 @@ class HashJob:
         "_hash",
         "_nonce",
         "_revision",
+        "_row_iterator",
         "_rows",
         "_rows_left",
-        "_walk",
         "is_paced",
         "slice_bytes",
         "slice_rows",
     )
 
     def __init__(self, nonce: bytes, revision: int, snapshot: StateView) -> None:
-        asked = decode_nonce(nonce)
+        request = decode_nonce(nonce)
         self._nonce = nonce
         self._revision = revision
         self._hash = xxhash.xxh3_128()
         self._rows = 0
-        self._rows_left = NO_LIMIT if asked is None else asked.rows_max
-        self._bytes_left = NO_LIMIT if asked is None else asked.bytes_max
-        start = b"" if asked is None else asked.start
-        self._walk: Iterator[tuple[bytes, bytes]] = snapshot.scan(start, None)
-        self.is_paced: Final = asked is not None and asked.is_paced
+        self._rows_left = NO_LIMIT if request is None else request.rows_max
+        self._bytes_left = NO_LIMIT if request is None else request.bytes_max
+        start = b"" if request is None else request.start
+        self._row_iterator: Iterator[tuple[bytes, bytes]] = snapshot.scan(start, None)
+        self.is_paced: Final = request is not None and request.is_paced
         self.slice_rows = self.slice_bytes = 0
         """The rows and bytes that the last call of :meth:`advance` hashed."""
 
@@ -120,10 +120,10 @@ class HashJob:
         requested row, and None until then."""
         update = self._hash.update
         self.slice_rows = self.slice_bytes = 0
-        while self.slice_rows < ROWS_A_SLICE and self.slice_bytes < BYTES_A_SLICE:
-            row = next(self._walk, None)
+        while self.slice_rows < ROWS_PER_SLICE and self.slice_bytes < BYTES_PER_SLICE:
+            row = next(self._row_iterator, None)
             if row is None:
-                return self._done(None)
+                return self._make_result(None)
             key, value = row
             update(U32.pack(len(key)))
             update(key)
@@ -136,8 +136,8 @@ class HashJob:
             self._rows_left -= 1
             self._bytes_left -= size
             if self._rows_left <= 0 or self._bytes_left <= 0:
-                return self._done(key + b"\0")
+                return self._make_result(key + b"\0")
         return None
 
-    def _done(self, following: bytes | None) -> StateHash:
-        return StateHash(self._nonce, self._revision, self._hash.digest(), self._rows, following)
+    def _make_result(self, next_key: bytes | None) -> StateHash:
+        return StateHash(self._nonce, self._revision, self._hash.digest(), self._rows, next_key)

@@ -25,10 +25,10 @@ def drop_ended(
 ) -> list[Origin]:
     """Removes from several queues the requests whose client connection has closed, as ``has_ended`` tells.
     Returns the origins (reply addresses) of the removed requests."""
-    dropped = [origin for waited in waiting.values() for origin, _ in waited if has_ended(origin)]
+    dropped = [origin for requests in waiting.values() for origin, _ in requests if has_ended(origin)]
     if dropped:
-        for key, waited in list(waiting.items()):
-            waiting[key] = deque(request for request in waited if not has_ended(request[0]))
+        for key, requests in list(waiting.items()):
+            waiting[key] = deque(request for request in requests if not has_ended(request[0]))
     return dropped
 
 
@@ -70,12 +70,12 @@ class HeldRequests:
     def end(self, move: int) -> deque[tuple[Origin, bytes]]:
         """Stops holding back requests for the slot move ``move``. Returns the requests that waited, in order
         of arrival."""
-        waited = self._waiting.pop(move, None)
-        if waited is None:
+        requests = self._waiting.pop(move, None)
+        if requests is None:
             return deque()
         self.slots = {slot: slot_move for slot, slot_move in self.slots.items() if slot_move != move}
-        self._count -= len(waited)
-        return waited
+        self._count -= len(requests)
+        return requests
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
         """Drops the requests that wait for a slot move and whose client connection has closed, as

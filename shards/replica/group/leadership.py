@@ -18,7 +18,7 @@ until it has caught up."""
 class Leadership:
     """The leader of a group, and the nodes of its replicas."""
 
-    __slots__ = ("_replica", "inherited", "nodes", "term")
+    __slots__ = ("_replica", "last_inherited", "nodes", "term")
 
     def __init__(self, replica: Ordering, nodes: dict[ReplicaId, NodeId]) -> None:
         self._replica: Final = replica
@@ -27,7 +27,7 @@ class Leadership:
         self.term = Term(0)
         """The term in which the replica here leads; 0 while it does not. It is updated once a round, so it
         may lag behind the replica's role."""
-        self.inherited = Index(0)
+        self.last_inherited = Index(0)
         """The last entry that previous leaders logged."""
 
     @property
@@ -48,7 +48,7 @@ class Leadership:
     def has_inherited(self, applied: Index) -> bool:
         """Whether the local replica leads, and has applied all entries that previous leaders logged.
         ``applied`` is its applied index."""
-        return self.term == self._replica.term and applied > self.inherited
+        return self.term == self._replica.term and applied > self.last_inherited
 
     def refusal(self) -> bytes:
         """Encodes the ``NOT_LEADER`` error for a request that this replica cannot serve. The error names the
@@ -70,9 +70,9 @@ class Leadership:
         """If the local replica leads, sends a heartbeat to the replica on ``node`` at once."""
         for replica, replica_node in self.nodes.items():
             if replica_node == node:
-                self._replica.greet(replica)
+                self._replica.send_heartbeat_to(replica)
 
-    def has_answered(self, node: NodeId) -> bool:
+    def is_caught_up(self, node: NodeId) -> bool:
         """Whether the replica on ``node`` follows the local leader, and is nearly up to date. Also True if
         the group has no replica there."""
         for replica, replica_node in self.nodes.items():

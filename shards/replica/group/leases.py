@@ -40,19 +40,27 @@ class LeaderLeases:
     """Tracks when the lease of each session in a group expires. Only the group's leader does this, in
     memory."""
 
-    __slots__ = ("_closing", "_due", "_elected_ms", "_expiring", "_heard", "inherits_dead", "unconfirmed")
+    __slots__ = (
+        "_closing",
+        "_deadlines",
+        "_elected_ms",
+        "_expiring",
+        "_renewed_ms",
+        "inherits_dead_sessions",
+        "unconfirmed",
+    )
 
     def __init__(self) -> None:
-        self._heard: dict[int, int] = {}
+        self._renewed_ms: dict[int, int] = {}
         """When each lease was last renewed, by session number. Leases that are not listed count from the
         election."""
-        self._due: list[tuple[int, int, int]] = []
+        self._deadlines: list[tuple[int, int, int]] = []
         """A heap of (deadline, session number, timeout). A renewal leaves it alone, so that keepalives are
-        cheap. A deadline in it may thus be too early, and :meth:`expired` corrects it."""
+        cheap. A deadline in it may thus be too early, and :meth:`pop_expired` corrects it."""
         self._expiring: set[int] = set()
         self._closing: set[int] = set()
         self._elected_ms = 0
-        self.inherits_dead = False
+        self.inherits_dead_sessions = False
         """Whether the clients of all stored sessions ended with the node's previous run. When this replica
         first leads, it then expires these sessions at once. Otherwise they would never expire if each run
         were shorter than their timeout."""
@@ -60,62 +68,62 @@ class LeaderLeases:
         """The sessions whose keepalives could not be confirmed, because they have state in slots that are
         moving."""
 
-    def elected(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
+    def on_elected(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
         """Gives every session a full new lease from ``now_ms``, because this replica has become leader. Each
         item of ``sessions`` is (session number, session id, timeout in ms)."""
         self._elected_ms = now_ms
-        self._heard.clear()
+        self._renewed_ms.clear()
         self._expiring.clear()
         self._closing.clear()
-        self._due = [(now_ms + timeout_ms, number, timeout_ms) for number, _, timeout_ms in sessions]
-        heapq.heapify(self._due)
+        self._deadlines = [(now_ms + timeout_ms, number, timeout_ms) for number, _, timeout_ms in sessions]
+        heapq.heapify(self._deadlines)
 
-    def closing(self, now_ms: int, number: int) -> None:
+    def mark_closing(self, now_ms: int, number: int) -> None:
         """Stops renewing the lease of the session ``number``, which is being ended by force, for example by
         an administrator. The lease expires a full timeout from now, because until then the client may rely on
         a renewal that was already confirmed."""
         self._closing.add(number)
-        self._heard[number] = now_ms
+        self._renewed_ms[number] = now_ms
 
-    def confirmed(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
+    def on_inherited_applied(self, now_ms: int, sessions: Iterable[tuple[int, bytes, int]]) -> None:
         """Starts the leases that a new leader missed at its election, because it had not yet applied the
         sessions' registrations. Call it once the leader has applied all entries of previous leaders.
         ``sessions`` has all live sessions, as (session number, session id, timeout in ms)."""
-        known = self._expiring.union(number for _, number, _ in self._due)
+        tracked = self._expiring.union(number for _, number, _ in self._deadlines)
         for number, _, timeout_ms in sessions:
-            if self.inherits_dead:
-                self.registered(now_ms - timeout_ms, number, timeout_ms)
-            elif number not in known:
-                self.registered(now_ms, number, timeout_ms)
-        self.inherits_dead = False
+            if self.inherits_dead_sessions:
+                self.on_registered(now_ms - timeout_ms, number, timeout_ms)
+            elif number not in tracked:
+                self.on_registered(now_ms, number, timeout_ms)
+        self.inherits_dead_sessions = False
 
-    def deposed(self) -> None:
+    def on_deposed(self) -> None:
         """Forgets all leases, when the leadership is lost."""
         # From now on, the stored sessions may include those of live clients from this run.
-        self.inherits_dead = False
-        self._heard.clear()
+        self.inherits_dead_sessions = False
+        self._renewed_ms.clear()
         self._expiring.clear()
         self._closing.clear()
-        self._due.clear()
+        self._deadlines.clear()
         self.unconfirmed.clear()
 
-    def registered(self, now_ms: int, number: int, timeout_ms: int) -> None:
+    def on_registered(self, now_ms: int, number: int, timeout_ms: int) -> None:
         """Starts a lease of ``timeout_ms`` for the session ``number``, which has just registered with the
         group or repeated its registration."""
-        self._heard[number] = now_ms
-        heapq.heappush(self._due, (now_ms + timeout_ms, number, timeout_ms))
+        self._renewed_ms[number] = now_ms
+        heapq.heappush(self._deadlines, (now_ms + timeout_ms, number, timeout_ms))
 
-    def arrived(self, now_ms: int, number: int) -> None:
+    def on_keepalive(self, now_ms: int, number: int) -> None:
         """Renews the lease of a session that sent a keepalive."""
         if number not in self._closing:
-            self._heard[number] = now_ms
+            self._renewed_ms[number] = now_ms
 
     def heard_ms(self, number: int) -> int:
         """The monotonic time from which the lease of the session ``number`` counts: its last renewal, or else
         this leader's election."""
-        return self._heard.get(number, self._elected_ms)
+        return self._renewed_ms.get(number, self._elected_ms)
 
-    def paused(self, gap_ms: int) -> None:
+    def on_paused(self, gap_ms: int) -> None:
         """Extends all leases by ``gap_ms``, the time for which this node's process was suspended and could
         not read keepalives.
 
@@ -123,12 +131,12 @@ class LeaderLeases:
         gives up its locks first. The only cost is that a dead client's locks are released ``gap_ms`` later.
         """
         self._elected_ms += gap_ms
-        for number in self._heard:
-            self._heard[number] += gap_ms
+        for number in self._renewed_ms:
+            self._renewed_ms[number] += gap_ms
 
-    def ended(self, number: int) -> None:
+    def on_session_ended(self, number: int) -> None:
         """Forgets the lease of a session that has ended."""
-        self._heard.pop(number, None)
+        self._renewed_ms.pop(number, None)
         self._expiring.discard(number)
         self._closing.discard(number)
         self.unconfirmed.discard(number)
@@ -145,22 +153,22 @@ class LeaderLeases:
     @property
     def due_ms(self) -> int | None:
         """The earliest time at which a lease may expire; None if there are no leases."""
-        return self._due[0][0] if self._due else None
+        return self._deadlines[0][0] if self._deadlines else None
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether a lease may have expired by ``now_ms``, so that :meth:`expired` should be called."""
-        return bool(self._due) and self._due[0][0] <= now_ms
+        """Whether a lease may have expired by ``now_ms``, so that :meth:`pop_expired` should be called."""
+        return bool(self._deadlines) and self._deadlines[0][0] <= now_ms
 
-    def expired(self, now_ms: int) -> list[int]:
+    def pop_expired(self, now_ms: int) -> list[int]:
         """Returns the numbers of the sessions whose leases have expired by ``now_ms`` and that no earlier
         call has returned. The caller must propose the records that end these sessions."""
         numbers: list[int] = []
-        due = self._due
-        while due and due[0][0] <= now_ms:
-            _, number, timeout_ms = heapq.heappop(due)
-            at_ms = self._heard.get(number, self._elected_ms) + timeout_ms
-            if at_ms > now_ms:
-                heapq.heappush(due, (at_ms, number, timeout_ms))
+        deadlines = self._deadlines
+        while deadlines and deadlines[0][0] <= now_ms:
+            _, number, timeout_ms = heapq.heappop(deadlines)
+            deadline_ms = self._renewed_ms.get(number, self._elected_ms) + timeout_ms
+            if deadline_ms > now_ms:
+                heapq.heappush(deadlines, (deadline_ms, number, timeout_ms))
             elif number not in self._expiring:  # A session that registered again is in the heap twice.
                 self._expiring.add(number)
                 numbers.append(number)

@@ -15,7 +15,7 @@ from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import Index
 from quorate.shards.replica.interfaces.requests import Origin
 
-OLD_FORM: Final = -1
+NO_MAP_VERSION: Final = -1
 """The ``map_version`` of a keepalive from an older client, which sends no version and cannot follow slot
 moves."""
 
@@ -33,14 +33,14 @@ class LeaseCheck(NamedTuple):
     """Selects the registration to confirm. With ``GROUP_SLOT``, ``number`` is the session's number in this
     group. Otherwise the registration moved here with this slot, and ``number`` is the session's number in
     that slot."""
-    map_version: int = OLD_FORM
+    map_version: int = NO_MAP_VERSION
     """The version of the client's shard map."""
 
     @property
-    def follows(self) -> bool:
+    def follows_slot_moves(self) -> bool:
         """Whether the keepalive's client runs a release that is recent enough to keep its session when slots
         move to another group. Such clients send the version of their shard map."""
-        return self.map_version != OLD_FORM
+        return self.map_version != NO_MAP_VERSION
 
 
 class FreshnessCheck(NamedTuple):
@@ -69,14 +69,14 @@ class LinearizableReads:
     """Queues a leader's linearizable reads until a ReadIndex round has confirmed its leadership, and it has
     applied the commit index of that round."""
 
-    __slots__ = ("_asking", "_proofs", "_rounds", "_serving", "freshness_checks")
+    __slots__ = ("_checks_by_round", "_queued", "_rounds", "_serving", "freshness_checks")
 
     def __init__(self) -> None:
-        self._asking: list[PendingRead] = []
+        self._queued: list[PendingRead] = []
         """The reads that wait for the next ReadIndex round to begin."""
         self.freshness_checks: list[FreshnessCheck] = []
         """Other replicas' requests for the commit index that wait for the next ReadIndex round."""
-        self._proofs: dict[int, list[FreshnessCheck]] = {}
+        self._checks_by_round: dict[int, list[FreshnessCheck]] = {}
         """Other replicas' requests for the commit index, by the context of the ReadIndex round that they have
         joined."""
         self._rounds: dict[int, list[PendingRead]] = {}
@@ -86,53 +86,55 @@ class LinearizableReads:
         """The reads of confirmed ReadIndex rounds, oldest first, with the index that must be applied before
         they are answered."""
 
-    def add(self, asked: PendingRead) -> None:
+    def add(self, read: PendingRead) -> None:
         """Queues a read for the next ReadIndex round."""
-        self._asking.append(asked)
+        self._queued.append(read)
 
-    def check_freshness(self, proof: FreshnessCheck) -> None:
+    def check_freshness(self, check: FreshnessCheck) -> None:
         """Queues another replica's request for the commit index for the next ReadIndex round."""
-        self.freshness_checks.append(proof)
+        self.freshness_checks.append(check)
 
     @property
     def has_waiting(self) -> bool:
         """Whether any read, or any replica's request for the commit index, is waiting."""
-        return bool(self._asking or self.freshness_checks or self._rounds or self._proofs or self._serving)
+        return bool(
+            self._queued or self.freshness_checks or self._rounds or self._checks_by_round or self._serving
+        )
 
     def begin(self, replica: Ordering) -> None:
         """Asks the leader ``replica`` for a ReadIndex round, and assigns to that round all newly queued reads
         and other replicas' requests for the commit index."""
-        if self._asking:
+        if self._queued:
             context = replica.read()
             if context is not None:
-                self._rounds.setdefault(context, []).extend(self._asking)
-                self._asking = []
+                self._rounds.setdefault(context, []).extend(self._queued)
+                self._queued = []
         if self.freshness_checks:
             context = replica.read()
             if context is not None:
-                self._proofs.setdefault(context, []).extend(self.freshness_checks)
+                self._checks_by_round.setdefault(context, []).extend(self.freshness_checks)
                 self.freshness_checks = []
 
-    def confirmed(self, context: int, index: Index) -> list[FreshnessCheck]:
+    def on_round_confirmed(self, context: int, index: Index) -> list[FreshnessCheck]:
         """Handles a majority's confirmation of the ReadIndex round with the serial number ``context``, which
         also confirms all earlier rounds. Their reads may be answered once the commit index ``index`` is
         applied. Returns the replicas' requests for the commit index that waited for these rounds; the caller
         answers them with ``index``."""
-        for earlier in [known for known in self._rounds if known <= context]:
-            self._serving.append((index, self._rounds.pop(earlier)))
-        if not self._proofs:
+        for round_context in [known for known in self._rounds if known <= context]:
+            self._serving.append((index, self._rounds.pop(round_context)))
+        if not self._checks_by_round:
             return _NO_PROOFS
         return [
             proof
-            for earlier in [known for known in self._proofs if known <= context]
-            for proof in self._proofs.pop(earlier)
+            for earlier in [known for known in self._checks_by_round if known <= context]
+            for proof in self._checks_by_round.pop(earlier)
         ]
 
-    def lost(self, context: int) -> list[PendingRead]:
+    def pop_lost_round(self, context: int) -> list[PendingRead]:
         """Removes and returns the reads of the ReadIndex round ``context``, which will not be confirmed.
         Other replicas' requests for the commit index in that round are dropped, because their senders repeat
         them."""
-        self._proofs.pop(context, None)
+        self._checks_by_round.pop(context, None)
         return self._rounds.pop(context, [])
 
     @property
@@ -141,7 +143,7 @@ class LinearizableReads:
         must be applied first."""
         return bool(self._serving)
 
-    def due(self, applied: Index) -> list[PendingRead]:
+    def pop_due(self, applied: Index) -> list[PendingRead]:
         """Removes and returns the reads that can be answered now: their ReadIndex round is confirmed, and its
         commit index is at most the applied index ``applied``."""
         serving = self._serving
@@ -151,20 +153,20 @@ class LinearizableReads:
         return ready
 
     def put_back(self, reads: list[PendingRead]) -> None:
-        """Requeues reads that :meth:`due` returned and the caller did not answer. They come first in the next
-        engine round."""
+        """Requeues reads that :meth:`pop_due` returned and the caller did not answer. They come first in the
+        next engine round."""
         self._serving.insert(0, (Index(0), reads))
 
     def clear(self) -> list[PendingRead]:
         """Returns and forgets all reads, when the leadership is lost."""
-        dropped = [*self._asking]
+        dropped = [*self._queued]
         for reads in self._rounds.values():
             dropped.extend(reads)
         for _, reads in self._serving:
             dropped.extend(reads)
-        self._asking = []
+        self._queued = []
         self.freshness_checks = []
-        self._proofs.clear()
+        self._checks_by_round.clear()
         self._rounds.clear()
         self._serving.clear()
         return dropped

@@ -23,14 +23,14 @@ from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.transactions import has_steps, steps_of
+from quorate.primitives.host.transactions import decode_steps, has_steps
 from quorate.primitives.wire.ids import SLOTS, PrimitiveId
 from quorate.primitives.wire.records import Command, CommandBatch, Query, Type
 from quorate.primitives.wire.transaction_records import as_command
 from quorate.shards.replica.group.held import drop_ended
 from quorate.shards.replica.interfaces.requests import Origin
 
-GONE_KEPT_MAX: Final = 1024
+GONE_CACHED_MAX: Final = 1024
 ATTEMPTS_MAX: Final = 6
 """Attempts for one lookup, a tick apart: about 0.3 s. Together with a client's longest backoff, that must
 stay below the 1.5 s after which the client suspects this leader."""
@@ -38,19 +38,19 @@ PARKED_MAX: Final = 8192
 
 Place = tuple[int, PrimitiveId, int]
 """A partition: its slot, its primitive and its number."""
-Line = tuple[int, bytes]
+QueueKey = tuple[int, bytes]
 """Identifies a queue of requests that wait for a partition to open: the slot, with the session's id for
 commands or the encoded partition for queries."""
 
 
-def line_of(asked: Command | CommandBatch | Query) -> Line:
+def queue_key_of(request: Command | CommandBatch | Query) -> QueueKey:
     """Returns the key of the queue in which a request waits for a partition to open."""
-    if isinstance(asked, Query):
-        return asked.slot, asked.primitive.to_bytes() + asked.partition.to_bytes(2, "big")
-    return asked.slot, asked.session_id
+    if isinstance(request, Query):
+        return request.slot, request.primitive.to_bytes() + request.partition.to_bytes(2, "big")
+    return request.slot, request.session_id
 
 
-def name_unreachable(group: int) -> str:
+def format_name_unreachable(group: int) -> str:
     """Returns the error text for a request that fails because ``group``, which stores its primitive's name,
     does not answer."""
     return f"group {group}, which has the name of a primitive, does not answer"
@@ -76,12 +76,12 @@ class PartitionLookup(NamedTuple):
 class _Opening:
     """A partition that is being opened."""
 
-    __slots__ = ("attempts", "lines", "lookup")
+    __slots__ = ("attempts", "lookup", "queue_keys")
 
     def __init__(self, lookup: PartitionLookup) -> None:
         self.lookup = lookup
         self.attempts = 0
-        self.lines: Final[list[Line]] = []
+        self.queue_keys: Final[list[QueueKey]] = []
         """The queues whose first request waits for this partition."""
 
 
@@ -90,10 +90,19 @@ class Openings:
     opens a partition on first use: it looks up the primitive's type and configuration in the catalog, and
     logs them."""
 
-    __slots__ = ("_gone", "_next", "_openings", "_parked_count", "_proposed", "lookups", "parked", "refusals")
+    __slots__ = (
+        "_gone",
+        "_openings",
+        "_parked_count",
+        "_proposal_counter",
+        "_proposed",
+        "lookups",
+        "parked",
+        "refusals",
+    )
 
     def __init__(self) -> None:
-        self.parked: dict[Line, deque[tuple[Origin, bytes]]] = {}
+        self.parked: dict[QueueKey, deque[tuple[Origin, bytes]]] = {}
         """The requests that wait for a partition to open, by queue, as (origin, encoded request). Callers
         must not modify the dict."""
         self.refusals: Final[dict[PrimitiveId, bytes]] = {}
@@ -102,7 +111,7 @@ class Openings:
         self._openings: dict[Place, _Opening] = {}
         self._proposed: Final[dict[int, Place]] = {}
         """The partitions whose OPEN record has no answer yet, by the number of the request."""
-        self._next = 0
+        self._proposal_counter = 0
         self._gone: dict[Place, None] = {}
         """Partitions known to be deleted."""
         self._parked_count = 0
@@ -114,46 +123,46 @@ class Openings:
         ``slot``. Both results are permanent, so the lookup need not be repeated."""
         return (slot, primitive, partition) in self._gone or primitive.slot >= SLOTS
 
-    def are_needed(self, applier: Applier, asked: Command | CommandBatch | Query) -> bool:
-        """Whether the request ``asked`` must wait for a catalog lookup, because this group has no state for
+    def needs_lookup(self, applier: Applier, request: Command | CommandBatch | Query) -> bool:
+        """Whether the request ``request`` must wait for a catalog lookup, because this group has no state for
         its partition yet and does not know the partition to be deleted."""
-        if asked.type <= Type.SYSTEM:
-            return self.addressed(applier, asked) is not asked
-        if applier.knows(asked.slot, asked.primitive, asked.partition):
+        if request.type <= Type.SYSTEM:
+            return self.find_step_to_open(applier, request) is not request
+        if applier.has_partition(request.slot, request.primitive, request.partition):
             return False
-        return not self.is_gone(asked.slot, asked.primitive, asked.partition)
+        return not self.is_gone(request.slot, request.primitive, request.partition)
 
-    def addressed(
-        self, applier: Applier, asked: Command | CommandBatch | Query
+    def find_step_to_open(
+        self, applier: Applier, request: Command | CommandBatch | Query
     ) -> Command | CommandBatch | Query:
         """Returns the first step of a transaction whose partition must be opened; otherwise the request
         itself. Raises ``BadRecord`` if the transaction is malformed."""
-        if isinstance(asked, Command) and has_steps(asked.type, asked.op):
-            for part in steps_of(asked.op, asked.body):
+        if isinstance(request, Command) and has_steps(request.type, request.op):
+            for part in decode_steps(request.op, request.body):
                 if part.partition is not None and part.type > Type.SYSTEM:
-                    step = as_command(asked, part)
-                    if self.are_needed(applier, step):
+                    step = as_command(request, part)
+                    if self.needs_lookup(applier, step):
                         return step
-        return asked
+        return request
 
-    def park(self, line: Line, origin: Origin, data: bytes, needed: Place | None) -> bool:
-        """Queues the encoded request ``data`` under the key ``line``. A new queue waits for the partition
-        ``needed``, for which :meth:`ask` was called. Returns False, without queuing the request, if too many
-        requests wait already."""
+    def park(self, queue_key: QueueKey, origin: Origin, data: bytes, needed: Place | None) -> bool:
+        """Queues the encoded request ``data`` under the key ``queue_key``. A new queue waits for the
+        partition ``needed``, for which :meth:`ask` was called. Returns False, without queuing the request, if
+        too many requests wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
-        if needed is not None and line not in self.parked:
-            self.parked[line] = deque()
-            self._openings[needed].lines.append(line)
-        self.parked[line].append((origin, data))
+        if needed is not None and queue_key not in self.parked:
+            self.parked[queue_key] = deque()
+            self._openings[needed].queue_keys.append(queue_key)
+        self.parked[queue_key].append((origin, data))
         self._parked_count += 1
         return True
 
-    def park_again(self, line: Line, waited: deque[tuple[Origin, bytes]]) -> None:
-        """Puts the requests ``waited`` back at the end of their queue. They have waited for one partition to
-        open, and must wait again because an earlier request needs another partition."""
-        self.parked[line].extend(waited)
-        self._parked_count += len(waited)
+    def park_again(self, queue_key: QueueKey, requests: deque[tuple[Origin, bytes]]) -> None:
+        """Puts the requests ``requests`` back at the end of their queue. They have waited for one partition
+        to open, and must wait again because an earlier request needs another partition."""
+        self.parked[queue_key].extend(requests)
+        self._parked_count += len(requests)
 
     def ask(self, lookup: PartitionLookup) -> None:
         """Queues a catalog lookup for the type and configuration of a partition, unless one is in
@@ -162,13 +171,13 @@ class Openings:
             self._openings[lookup.place] = _Opening(lookup)
             self.lookups.append(lookup)
 
-    def asking(self, place: Place) -> PartitionLookup | None:
+    def get_lookup(self, place: Place) -> PartitionLookup | None:
         """Returns the catalog lookup that is in progress to open a partition, or None if there is none."""
         opening = self._openings.get(place)
         return None if opening is None else opening.lookup
 
-    def again(self, place: Place, asked: int) -> bool:
-        """Queues the unanswered catalog lookup for a partition again. ``asked`` is the group's current
+    def retry_lookup(self, place: Place, revision: int) -> bool:
+        """Queues the unanswered catalog lookup for a partition again. ``revision`` is the group's current
         revision. Returns False, without queuing it, after too many attempts."""
         opening = self._openings.get(place)
         if opening is None:
@@ -176,42 +185,46 @@ class Openings:
         opening.attempts += 1
         if opening.attempts > ATTEMPTS_MAX:
             return False
-        opening.lookup = opening.lookup._replace(asked=asked)
+        opening.lookup = opening.lookup._replace(asked=revision)
         self.lookups.append(opening.lookup)
         return True
 
-    def failed(self, primitive: PrimitiveId, refusal: bytes) -> None:
+    def remember_refusal(self, primitive: PrimitiveId, refusal: bytes) -> None:
         """Remembers the encoded refusal for a primitive whose lookup was given up."""
-        if len(self.refusals) >= GONE_KEPT_MAX:
+        if len(self.refusals) >= GONE_CACHED_MAX:
             del self.refusals[next(iter(self.refusals))]
         self.refusals[primitive] = refusal
 
     def number_proposal(self, place: Place) -> int:
         """Returns a number of 32 bits for the request that logs the partition's OPEN record."""
-        self._next = (self._next + 1) & 0xFFFF_FFFF
-        self._proposed[self._next] = place
-        return self._next
+        self._proposal_counter = (self._proposal_counter + 1) & 0xFFFF_FFFF
+        self._proposed[self._proposal_counter] = place
+        return self._proposal_counter
 
     def take_proposal(self, number: int) -> Place | None:
         """Returns the partition of an answered OPEN record; None if the leadership was lost meanwhile."""
         return self._proposed.pop(number, None)
 
-    def gone(self, lookup: PartitionLookup) -> None:
+    def remember_gone(self, lookup: PartitionLookup) -> None:
         """Remembers that the catalog does not have the partition that ``lookup`` asked for, so that later
         requests for it need no lookup."""
-        if len(self._gone) >= GONE_KEPT_MAX:
+        if len(self._gone) >= GONE_CACHED_MAX:
             del self._gone[next(iter(self._gone))]
         self._gone[lookup.place] = None
 
-    def release(self, place: Place) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
+    def release(self, place: Place) -> list[tuple[QueueKey, deque[tuple[Origin, bytes]]]]:
         """Ends the catalog lookup for a partition. Returns the queues that waited for the partition to open,
         each with its requests in order of arrival."""
         opening = self._openings.pop(place, None)
-        lines = [] if opening is None else [(line, self.parked.pop(line)) for line in opening.lines]
-        self._parked_count -= sum([len(waited) for _, waited in lines])
-        return lines
+        queues = (
+            []
+            if opening is None
+            else [(queue_key, self.parked.pop(queue_key)) for queue_key in opening.queue_keys]
+        )
+        self._parked_count -= sum([len(waited) for _, waited in queues])
+        return queues
 
-    def release_slots(self, slots: Collection[int]) -> list[tuple[Line, deque[tuple[Origin, bytes]]]]:
+    def release_slots(self, slots: Collection[int]) -> list[tuple[QueueKey, deque[tuple[Origin, bytes]]]]:
         """Ends the catalog lookups for all partitions in ``slots``. Returns the queues that waited for them,
         each with its requests in order of arrival."""
         places = [place for place in self._openings if place[0] in slots]
@@ -227,11 +240,11 @@ class Openings:
     def clear(self) -> list[tuple[Origin, bytes]]:
         """Abandons all catalog lookups, and returns the requests that waited for a partition to open, as
         (origin, encoded request). Call it when this replica stops leading."""
-        waited = [item for requests in self.parked.values() for item in requests]
+        waiting_requests = [item for requests in self.parked.values() for item in requests]
         self.parked.clear()
         self._parked_count = 0
         self._openings.clear()
         self._proposed.clear()
         self.refusals.clear()
         self.lookups.clear()
-        return waited
+        return waiting_requests

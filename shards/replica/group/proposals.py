@@ -66,7 +66,7 @@ class Waiters:
     """Remembers where a group's leader must send answers: for records that it has proposed and not yet
     applied, and for applied commands that wait for a deferred reply."""
 
-    __slots__ = ("_attending", "_deferred", "_entries", "_synced", "_takes", "no_ops")
+    __slots__ = ("_attending", "_deferred", "_entries", "_synced_index", "_takes", "no_ops")
 
     def __init__(self) -> None:
         self._entries: dict[Index, ProposedEntry] = {}
@@ -79,7 +79,7 @@ class Waiters:
         self._takes: dict[tuple[int, int], dict[tuple[int, int, int], None]] = {}
         """For each (node, connection): the commands that wait to take an element from a queue, as (session
         number, slot, sequence number)."""
-        self._synced = Index(0)
+        self._synced_index = Index(0)
         """The last entry that this node is known to have on disk."""
         self.no_ops = 0
         """How many no-ops of this leader's term were applied. ``propose`` returns indexes that leave out
@@ -89,7 +89,7 @@ class Waiters:
         """Remembers the requests of the entry proposed at ``index``."""
         self._entries[index] = entry
 
-    def written(self, index: Index, now_us: int) -> None:
+    def on_written(self, index: Index, now_us: int) -> None:
         """Records, for latency metrics, that the proposed entry at ``index`` was appended to this node's log
         at ``now_us``."""
         entry = self._entries.get(Index(index - self.no_ops))
@@ -104,17 +104,17 @@ class Waiters:
             if entry.proposed_us == proposed_us:
                 entry.run_us = run_us
 
-    def synced(self, last: Index, now_us: int) -> None:
+    def on_synced(self, last: Index, now_us: int) -> None:
         """Records, for latency metrics, that the proposed entries up to the index ``last`` became durable on
         this node at ``now_us``."""
         index = last = Index(last - self.no_ops)
-        while index > self._synced:
+        while index > self._synced_index:
             entry = self._entries.get(index)
             if entry is None:
                 break
             entry.synced_us = now_us
             index = Index(index - 1)
-        self._synced = last
+        self._synced_index = last
 
     def pop(self, index: Index) -> ProposedEntry | None:
         """Removes and returns the records and waiting requests of the committed entry at ``index``, which is
@@ -126,9 +126,9 @@ class Waiters:
         ``number`` is the number of the command's session in this group. If the client retries the command,
         the reply goes to each connection that it used (at most ``ROUTES_MAX``), but only to the latest
         request on each."""
-        attends = command.type == Type.SESSION and command.op == SessionOp.ATTEND
-        kind = self._attending if attends else self._deferred
-        waiting = kind.setdefault(number, {})
+        is_attend = command.type == Type.SESSION and command.op == SessionOp.ATTEND
+        by_session = self._attending if is_attend else self._deferred
+        waiting = by_session.setdefault(number, {})
         key = command.slot, command.sequence
         if origin.connection == NodePart.NONE:
             waiting.setdefault(key, ())
@@ -158,8 +158,8 @@ class Waiters:
         their queues."""
         dropped: list[tuple[int, Origin]] = []
         if self._takes:
-            of_nodes = [route for route in self._takes if route[0] in nodes] if nodes else []
-            for route in [*routes, *of_nodes]:
+            node_routes = [route for route in self._takes if route[0] in nodes] if nodes else []
+            for route in [*routes, *node_routes]:
                 for number, slot, sequence in self._takes.pop(route, {}):
                     waiting = self._deferred[number]
                     origins = waiting[slot, sequence]
@@ -167,18 +167,18 @@ class Waiters:
                     waiting[slot, sequence] = tuple([origin for origin in origins if origin[:2] != route])
         return dropped
 
-    def heard(self, number: int) -> set[tuple[int, int]]:
+    def answerable_calls(self, number: int) -> set[tuple[int, int]]:
         """Returns the (slot, sequence number) of each command of the session ``number`` that waits for a
         deferred reply, and that still has a connection to send the reply to."""
         return {key for key, origins in self._deferred.get(number, {}).items() if origins}
 
-    def unapplied(self) -> Iterator[tuple[Record, Origin]]:
+    def iter_unapplied(self) -> Iterator[tuple[Record, Origin]]:
         """Yields the records that this leader has proposed and not yet applied, each with the address for its
         answer."""
         for entry in self._entries.values():
             yield from zip(entry.records, entry.origins, strict=True)
 
-    def places(self) -> Iterator[tuple[int, int]]:
+    def iter_session_slots(self) -> Iterator[tuple[int, int]]:
         """Yields the session's number and the slot of each command that waits for a deferred reply."""
         for number, waiting in self._deferred.items():
             for slot, _ in waiting:
@@ -199,21 +199,21 @@ class Waiters:
         """Removes and returns the addresses to which the reply to a waiting command must be sent. The command
         is identified by its session's ``number``, its slot and its sequence number."""
         receivers: tuple[Origin, ...] = ()
-        for kind in (self._deferred, self._attending):
-            waiting = kind.get(number)
+        for by_session in (self._deferred, self._attending):
+            waiting = by_session.get(number)
             if waiting is not None and (slot, sequence) in waiting:
                 origins = waiting.pop((slot, sequence))
                 self._forget_takes(number, (slot, sequence), origins)
                 if not waiting:
-                    del kind[number]
+                    del by_session[number]
                 receivers += origins
         return receivers
 
     def pop_session(self, number: int) -> Iterator[Origin]:
         """Removes and yields the origins of all commands of the session ``number`` that wait for a deferred
         reply. Call it when the session has ended."""
-        for kind in (self._deferred, self._attending):
-            for key, origins in kind.pop(number, {}).items():
+        for by_session in (self._deferred, self._attending):
+            for key, origins in by_session.pop(number, {}).items():
                 self._forget_takes(number, key, origins)
                 yield from origins
 
@@ -221,13 +221,13 @@ class Waiters:
         """Returns and forgets the requests that wait for deferred replies in these slots, which have left the
         group."""
         origins: list[Origin] = []
-        for kind in (self._deferred, self._attending):
-            for number, waiting in list(kind.items()):
+        for by_session in (self._deferred, self._attending):
+            for number, waiting in list(by_session.items()):
                 for key in [key for key in waiting if key[0] in slots]:
                     self._forget_takes(number, key, waiting[key])
                     origins.extend(waiting.pop(key))
                 if not waiting:
-                    del kind[number]
+                    del by_session[number]
         return origins
 
     def clear(self) -> list[Origin]:
@@ -237,7 +237,7 @@ class Waiters:
         for number in [*self._deferred, *self._attending]:
             origins.extend(self.pop_session(number))
         self._entries.clear()
-        self._synced = Index(0)
+        self._synced_index = Index(0)
         self.no_ops = 0
         return origins
 
@@ -246,7 +246,15 @@ class Proposals:
     """A leader's bounded queue of records that wait to enter the log. Several records are packed into each
     log entry."""
 
-    __slots__ = ("_arrivals", "_bytes", "_dated", "_keeps_order", "_queue", "is_holding", "waiting")
+    __slots__ = (
+        "_arrivals",
+        "_bytes",
+        "_keeps_order",
+        "_queue",
+        "_timestamped_count",
+        "is_holding",
+        "waiting",
+    )
 
     def __init__(self) -> None:
         self._queue: list[Proposal] = []
@@ -254,7 +262,7 @@ class Proposals:
         self._arrivals: deque[tuple[int, int]] = deque()
         """The arrival times of the records that had to stay in the queue, oldest first, as (count of records,
         time in µs)."""
-        self._dated = 0
+        self._timestamped_count = 0
         """How many records ``_arrivals`` covers, from the first one on."""
         self._keeps_order = False
         """Whether small records are forbidden to overtake large ones until the queue is empty."""
@@ -309,7 +317,7 @@ class Proposals:
         if any(has_ended(origin) for _, _, origin in self._queue):
             self._keeps_order = True
 
-    def enter(
+    def propose_queued(
         self,
         replica: Ordering,
         log_time_ms: int,
@@ -323,13 +331,13 @@ class Proposals:
         call. The entries carry the feature level ``level`` and the time ``unix_ms``, unless these are 0."""
         queue = self._queue
         self.is_holding = False
-        if self._dated and len(queue) > self._dated:
+        if self._timestamped_count and len(queue) > self._timestamped_count:
             if self._must_hold_large(replica):
                 self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
             self._note_arrivals(now_us)
         while len(queue) > self.waiting:
             if self._bytes >= LARGE_BYTES and self._must_hold_large(replica):
-                if not self._dated:
+                if not self._timestamped_count:
                     self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
                     self._note_arrivals(now_us)
                 self.is_holding = bool(queue)
@@ -351,19 +359,19 @@ class Proposals:
             datas: list[bytes] = []
             records: list[Record] = []
             origins: list[Origin] = []
-            for at in range(count):
-                data, record, origin = queue[at]
+            for position in range(count):
+                data, record, origin = queue[position]
                 datas.append(data)
                 records.append(record)
                 origins.append(origin)
             index = replica.propose(encode_entry(log_time_ms, datas, level, unix_ms))
             if index is None:  # Too much is uncommitted: the records stay in the queue.
-                if not self._dated:
+                if not self._timestamped_count:
                     self._note_arrivals(now_us)
                 return
             del queue[:count]
             self._bytes -= size
-            arrived_us = self._take_arrival(count) if self._dated else now_us
+            arrived_us = self._take_arrival(count) if self._timestamped_count else now_us
             waiters.add(index, ProposedEntry(replica.term, records, origins, arrived_us, now_us))
         if queue:
             self._note_arrivals(now_us)
@@ -388,22 +396,27 @@ class Proposals:
     ) -> None:
         """Proposes newly arrived small records ahead of the large records that stay in the queue until more
         of the log is committed. A record never overtakes an earlier record of its own connection or session.
-        The arguments are those of :meth:`enter`."""
+        The arguments are those of :meth:`propose_queued`."""
         queue = self._queue
         while True:
             blocked: set[object] = set()
             chosen: list[int] = []
             commands = 0
-            for at, (data, record, origin) in enumerate(queue):
+            for position, (data, record, origin) in enumerate(queue):
                 route, session = (origin.node, origin.connection), session_of(record)
-                if at < self._dated or len(data) >= LARGE_BYTES or route in blocked or session in blocked:
+                if (
+                    position < self._timestamped_count
+                    or len(data) >= LARGE_BYTES
+                    or route in blocked
+                    or session in blocked
+                ):
                     blocked.add(route)
                     blocked.add(session)
                     continue
                 commands += len(record.bodies) if type(record) is CommandBatch else 1
                 if chosen and commands > ENTRY_COMMANDS_MAX:
                     break
-                chosen.append(at)
+                chosen.append(position)
             if not chosen:
                 return
             index = replica.propose(
@@ -413,27 +426,27 @@ class Proposals:
                 return
             records, origins = [queue[at][1] for at in chosen], [queue[at][2] for at in chosen]
             waiters.add(index, ProposedEntry(replica.term, records, origins, now_us, now_us))
-            for at in chosen[::-1]:
-                self._bytes -= len(queue.pop(at)[0])
+            for position in chosen[::-1]:
+                self._bytes -= len(queue.pop(position)[0])
 
     def _note_arrivals(self, now_us: int) -> None:
         """Records ``now_us`` as the arrival time of all queued records that have no arrival time yet."""
-        if len(self._queue) > self._dated:
-            self._arrivals.append((len(self._queue) - self._dated, now_us))
-            self._dated = len(self._queue)
+        if len(self._queue) > self._timestamped_count:
+            self._arrivals.append((len(self._queue) - self._timestamped_count, now_us))
+            self._timestamped_count = len(self._queue)
 
     def _take_arrival(self, count: int) -> int:
         """Removes the arrival times of the ``count`` oldest records, which have just left the queue for the
         log. Returns the earliest of these times, in µs."""
         arrivals = self._arrivals
         first_us = arrivals[0][1]
-        self._dated -= count
+        self._timestamped_count -= count
         while count:
-            number, at_us = arrivals.popleft()
-            if number > count:
-                arrivals.appendleft((number - count, at_us))
+            record_count, arrived_us = arrivals.popleft()
+            if record_count > count:
+                arrivals.appendleft((record_count - count, arrived_us))
                 break
-            count -= number
+            count -= record_count
         return first_us
 
     def clear(self) -> list[Origin]:
@@ -441,7 +454,7 @@ class Proposals:
         origins = [origin for _, _, origin in self._queue]
         self._queue.clear()
         self._arrivals.clear()
-        self._bytes = self._dated = self.waiting = 0
+        self._bytes = self._timestamped_count = self.waiting = 0
         self._keeps_order = self.is_holding = False
         return origins
 

@@ -15,7 +15,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import time_of_entry
 from quorate.raftgroup.types import EntryKind, Index, LogReader, Term
 
-TIMERS_AT_FIRST: Final = 100
+INITIAL_TIMER_LIMIT: Final = 100
 TIMERS_MAX: Final = 1000
 ROWS_WANTED: Final = 1000
 """The approximate number of rows that one log record which fires expired timers should write. Applying it
@@ -38,7 +38,7 @@ def last_log_time_ms(log: LogReader, last: Index, applied: Index, applied_ms: in
     return applied_ms
 
 
-def last_timed(log: LogReader, last: Index) -> tuple[Term, Index]:
+def find_last_timed_entry(log: LogReader, last: Index) -> tuple[Term, Index]:
     """Returns the (term, index) of the last entry, up to the index ``last``, that carries a log time. Only
     entries with records do. If the log has no such entry, returns the (term, index) of the last entry that
     compaction has removed."""
@@ -66,41 +66,41 @@ class LogTime:
         self._base_ms = 0
         self._elected_ms = 0
 
-    def heard(self, term: Term, log_time_ms: int) -> None:
+    def on_heartbeat(self, term: Term, log_time_ms: int) -> None:
         """Records the log time in a heartbeat from the leader of ``term``."""
         if term > self._heard_term:
             self._heard_term, self.heard_ms = term, log_time_ms
         elif term == self._heard_term and log_time_ms > self.heard_ms:
             self.heard_ms = log_time_ms
 
-    def elected(self, now_ms: int, last_term: Term, log_ms: int) -> None:
+    def on_elected(self, now_ms: int, last_term: Term, log_ms: int) -> None:
         """Starts the log time of a replica that becomes leader at ``now_ms``, from the latest log time that
         it knows. ``last_term`` is the term of the last entry in its log, and ``log_ms`` the highest log time
         there."""
-        self._base_ms, self._elected_ms = max(log_ms, self.heard_in(last_term)), now_ms
+        self._base_ms, self._elected_ms = max(log_ms, self.heartbeat_time_ms(last_term)), now_ms
 
-    def heard_in(self, last_term: Term) -> int:
+    def heartbeat_time_ms(self, last_term: Term) -> int:
         """The log time in the last heartbeat received, if the leader of the term ``last_term`` sent it;
         otherwise 0."""
         return self.heard_ms if self._heard_term == last_term else 0
 
-    def quiesced(self) -> None:
+    def on_quiesced(self) -> None:
         """Remembers the log time of the leader's last heartbeat, when the group quiesces and heartbeats stop.
         When the group wakes, this follower adds the elapsed time to that value."""
         self._quiesced_term, self._quiesced_ms = self._heard_term, self.heard_ms
 
-    def woke(self, ms: int) -> None:
-        """On a follower that wakes: advances its estimate of the log time by ``ms``, the time for which the
-        group was quiesced. If a heartbeat woke the group and brought the current log time, the time is not
-        counted twice."""
+    def on_wake(self, quiesced_ms: int) -> None:
+        """On a follower that wakes: advances its estimate of the log time by ``quiesced_ms``, the time for
+        which the group was quiesced. If a heartbeat woke the group and brought the current log time, the time
+        is not counted twice."""
         if self._quiesced_term == self._heard_term:
-            self.heard_ms = max(self.heard_ms, self._quiesced_ms + ms)
+            self.heard_ms = max(self.heard_ms, self._quiesced_ms + quiesced_ms)
 
     def now_ms(self, now_ms: int) -> int:
         """On a leader: the log time at the monotonic time ``now_ms``."""
         return self._base_ms + now_ms - self._elected_ms
 
-    def reached_ms(self, log_time_ms: int) -> int:
+    def to_monotonic_ms(self, log_time_ms: int) -> int:
         """On a leader: the monotonic time at which the log time is ``log_time_ms``."""
         return log_time_ms - self._base_ms + self._elected_ms
 
@@ -118,7 +118,7 @@ class Uptime:
         """When the leader last applied an entry, or had none to wait for."""
         self._applied = Index(0)
 
-    def resumed(self, now_ms: int) -> None:
+    def on_resumed(self, now_ms: int) -> None:
         """Records that the leader has served without an outage only since ``now_ms``, because it was just
         elected or its process continues after being suspended."""
         self.since_ms = self._progress_ms = now_ms
@@ -161,14 +161,14 @@ class TimerScheduler:
         """Whether the group has a backlog of expired timers, and is queued for its turn to fire them."""
         return group in self._waiting
 
-    def closed(self, group: GroupId) -> None:
+    def remove_group(self, group: GroupId) -> None:
         """Removes a group from the queue of groups that take turns in firing expired timers, because this
         node no longer has a replica of it."""
         self._waiting.pop(group, None)
         if self.holder == group:
             self.holder = None
 
-    def pass_on(self) -> GroupId | None:
+    def pass_turn(self) -> GroupId | None:
         """Ends the current group's turn to fire expired timers. Returns the group that has the next turn;
         None if no group waits."""
         self.holder = None

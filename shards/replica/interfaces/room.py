@@ -27,23 +27,24 @@ class Room(NamedTuple):
     stored: int = 0
     """The size of the store's tables."""
 
-    def size_here(self, size: int, compressed: int) -> int:
+    def estimate_disk_size(self, size: int, compressed: int) -> int:
         """Returns the space that rows of raw size ``size`` and compressed size ``compressed`` will take on
         this disk. The store compresses only its older tables, so up to one reserve of the rows stays
         uncompressed."""
         return min(size, compressed + self.reserve)
 
-    def lacks(self, size: int) -> int:
+    def missing_bytes(self, size: int) -> int:
         """How many more free bytes the disk needs before a copy of ``size`` bytes may start."""
-        working = _OVERHEAD_COPIES * size + min(self.stored, self.reserve)
-        return max(0, size + min(working, _OVERHEAD_RESERVES * self.reserve) - self.spare)
+        working_bytes = _OVERHEAD_COPIES * size + min(self.stored, self.reserve)
+        return max(0, size + min(working_bytes, _OVERHEAD_RESERVES * self.reserve) - self.spare)
 
-    def lacks_for_replica(self, size: int, incoming: int = 0) -> int:
+    def missing_bytes_for_replica(self, size: int, incoming: int = 0) -> int:
         """Returns how many more free bytes the disk needs for a new replica, whose ``size`` is 0 if it is not
         known. ``incoming`` is the number of other replicas that are being copied to this disk."""
-        unknown = self.reserve // _UNKNOWN_DIVISOR
-        return self.lacks(max(size, unknown) + incoming * unknown)
+        assumed_size = self.reserve // _UNKNOWN_DIVISOR
+        return self.missing_bytes(max(size, assumed_size) + incoming * assumed_size)
 
-    def lets_finish(self, size: int, left: int) -> bool:
-        """Whether a running copy of ``size`` bytes may continue, if ``left`` bytes have yet to arrive."""
-        return left + min(size + self.stored, self.reserve // _MARGIN_DIVISOR) <= self.spare
+    def can_finish_copy(self, size: int, remaining_bytes: int) -> bool:
+        """Whether a running copy of ``size`` bytes may continue, if ``remaining_bytes`` bytes have yet to
+        arrive."""
+        return remaining_bytes + min(size + self.stored, self.reserve // _MARGIN_DIVISOR) <= self.spare

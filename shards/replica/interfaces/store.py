@@ -96,7 +96,7 @@ class Batch(StateWrites, Protocol):
         """Stores the Raft state that a group's replica must keep across restarts: its term, its vote and its
         commit index."""
 
-    def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
+    def set_applied(self, group: GroupId, index: Index, membership: Membership) -> None:
         """Stores the index of the group's last applied entry, and the group's voters and learners at that
         index."""
 
@@ -192,7 +192,7 @@ class Store(TimedGroups, Protocol):
         it for now; the caller must then retry this batch before any other. Raises :class:`StoreFailed` if
         writing fails."""
 
-    def synced(self, round_number: int) -> None:
+    def on_synced(self, round_number: int) -> None:
         """Tells the store that all batches up to ``round_number`` are durable. The store saves that number
         with its next batch."""
 

@@ -67,7 +67,7 @@ class Disk:
     """Records how short of space this node's disk is, and which other nodes have reported a shortage on their
     disks."""
 
-    __slots__ = ("is_full", "of_peers", "room", "shortage", "wants_room")
+    __slots__ = ("is_full", "peer_shortages", "room", "shortage", "wants_room")
 
     def __init__(self) -> None:
         self.shortage = Shortage.NONE
@@ -79,7 +79,7 @@ class Disk:
         self.is_full = False
         """Whether the shortage has lasted so long that no other node will take over this node's groups.
         Clients are then told that the disk is full."""
-        self.of_peers: Final[dict[NodeId, int]] = {}
+        self.peer_shortages: Final[dict[NodeId, int]] = {}
         """The shortage of each connected peer that has one."""
 
 

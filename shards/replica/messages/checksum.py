@@ -12,10 +12,10 @@ from typing import Final
 
 import google_crc32c
 
-SLOW: Final[bool] = google_crc32c.implementation != "c"
+IS_PURE_PYTHON: Final[bool] = google_crc32c.implementation != "c"
 """Whether only the pure-Python implementation is installed."""
 
-if SLOW:
+if IS_PURE_PYTHON:
     warnings.warn(
         "google-crc32c has no compiled extension here: every log record is checksummed in pure Python, "
         "which makes the node many times slower; install a wheel of google-crc32c built with the extension",
@@ -24,12 +24,12 @@ if SLOW:
     )
 
 
-_value: Final[Callable[[bytes], int]] = google_crc32c.value
+_compute_crc: Final[Callable[[bytes], int]] = google_crc32c.value
 
 
 def crc32c(data: bytes) -> int:
     """CRC-32C (Castagnoli) of ``data``, 32 bits unsigned."""
-    return _value(data)
+    return _compute_crc(data)
 
 
 def crc32c_extend(crc: int, data: bytes) -> int:

@@ -16,12 +16,12 @@ from quorate.shards.replica.interfaces.requests import Origin
 
 CONGESTED_BYTES: Final = 4 << 20
 """A connection is congested when more than this many bytes of answers wait to be sent on it."""
-RESUMED_A_ROUND: Final = 32
+RESUMED_PER_ROUND: Final = 32
 PEER: Final = -1
-"""The connection number in a :data:`WayOut` that stands for the link to another node. All clients of that
-node share the link."""
+"""The connection number in a :data:`AnswerRoute` that stands for the link to another node. All clients of
+that node share the link."""
 
-WayOut = tuple[int, int]
+AnswerRoute = tuple[int, int]
 """The connection on which an answer leaves: (this node, a client's connection) or (another node,
 ``PEER``)."""
 DeferredRead = tuple[Origin, GroupId, bytes]
@@ -35,25 +35,25 @@ class Congestion:
 
     def __init__(self, node: NodeId) -> None:
         self._node: Final = node
-        self.congested: Final[set[WayOut]] = set()
-        self._deferred: Final[dict[WayOut, dict[int, deque[DeferredRead]]]] = {}
+        self.congested: Final[set[AnswerRoute]] = set()
+        self._deferred: Final[dict[AnswerRoute, dict[int, deque[DeferredRead]]]] = {}
         """The deferred reads, by outgoing connection and then by the client's connection. Clients take turns,
         so that no client can starve the others."""
 
-    def _way_of(self, origin: Origin) -> WayOut:
+    def _route_of(self, origin: Origin) -> AnswerRoute:
         return origin.node, origin.connection if origin.node == self._node else PEER
 
     def blocks(self, origin: Origin) -> bool:
         """Whether a read from ``origin`` must wait, because the connection for its answer is congested."""
-        return self._way_of(origin) in self.congested
+        return self._route_of(origin) in self.congested
 
     def defer(self, origin: Origin, group: GroupId, record: bytes) -> None:
-        """Postpones a read because the connection for its answer is congested. :meth:`resumed` returns the
-        read once the connection is free again."""
-        clients = self._deferred.setdefault(self._way_of(origin), {})
+        """Postpones a read because the connection for its answer is congested. :meth:`pop_resumable` returns
+        the read once the connection is free again."""
+        clients = self._deferred.setdefault(self._route_of(origin), {})
         clients.setdefault(origin.connection, deque()).append((origin, group, record))
 
-    def change(self, node: NodeId, connection: int, is_congested: bool) -> None:
+    def set_congested(self, node: NodeId, connection: int, is_congested: bool) -> None:
         """Records whether a connection is congested, which means that too many answers wait to be sent on it.
         For the link to another node, ``node`` is that node and ``connection`` is ``PEER``."""
         if is_congested:
@@ -61,7 +61,7 @@ class Congestion:
         else:
             self.congested.discard((node, connection))
 
-    def closed(self, node: NodeId, connection: int) -> None:
+    def on_closed(self, node: NodeId, connection: int) -> None:
         """Drops the reads that were postponed because a connection was congested, now that it has closed. The
         clients will send them again."""
         self.congested.discard((node, connection))
@@ -72,20 +72,20 @@ class Congestion:
         """Whether reads are deferred for a connection that is no longer congested."""
         return bool(self._deferred) and not self.congested.issuperset(self._deferred)
 
-    def resumed(self) -> list[DeferredRead]:
+    def pop_resumable(self) -> list[DeferredRead]:
         """Removes and returns the postponed reads whose connections are no longer congested, as (origin,
-        group, encoded query), for the caller to submit again. Returns at most ``RESUMED_A_ROUND`` reads for
+        group, encoded query), for the caller to submit again. Returns at most ``RESUMED_PER_ROUND`` reads for
         each connection."""
         resumed: list[DeferredRead] = []
-        for way in [deferred_way for deferred_way in self._deferred if deferred_way not in self.congested]:
-            clients = self._deferred[way]
-            for _ in range(RESUMED_A_ROUND):
+        for route in [deferred_way for deferred_way in self._deferred if deferred_way not in self.congested]:
+            clients = self._deferred[route]
+            for _ in range(RESUMED_PER_ROUND):
                 connection = next(iter(clients))
                 reads = clients.pop(connection)
                 resumed.append(reads.popleft())
                 if reads:
                     clients[connection] = reads
                 elif not clients:
-                    del self._deferred[way]
+                    del self._deferred[route]
                     break
         return resumed

@@ -16,8 +16,8 @@ from quorate.shards.replica.messages.checksum import crc32c
 
 _CRC_BYTES: Final = 4
 _HEAD: Final = struct.Struct(">QQB")
-_INDEX_AT: Final = 12
-_KIND_AT: Final = 20
+_INDEX_OFFSET: Final = 12
+_KIND_OFFSET: Final = 20
 RECORD_OVERHEAD_BYTES: Final = _CRC_BYTES + _HEAD.size
 """Size of a record without the entry's data."""
 
@@ -39,7 +39,7 @@ def decode_record(record: bytes) -> Entry:
     are too short, their checksum is wrong or the entry's kind is unknown."""
     if len(record) < RECORD_OVERHEAD_BYTES:
         raise StoreDamaged(f"a log record is too short: {len(record)} bytes")
-    term, index, kind = record_term(record), Index(u64_at(record, _INDEX_AT)), record[_KIND_AT]
+    term, index, kind = record_term(record), Index(u64_at(record, _INDEX_OFFSET)), record[_KIND_OFFSET]
     if crc32c(record[_CRC_BYTES:]) != u32_at(record, 0):
         raise StoreDamaged(f"the log record of term {term}, index {index} fails its checksum")
     if kind > _KIND_MAX:

@@ -15,16 +15,16 @@ from quorate.shards.replica.interfaces.effects import Effects, Priority
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.congestion import Congestion
 from quorate.shards.replica.messages.wire import (
-    BEATS,
+    HEARTBEAT_KINDS,
     SectionKind,
-    are_alike,
+    differ_only_in_receiver,
     encode_answer_section,
-    encode_beat,
+    encode_heartbeat,
     encode_raft,
-    readdressed,
-    section,
+    encode_section,
+    replace_receiver,
 )
-from quorate.shards.replica.telemetry.counts import REFUSALS, Counts
+from quorate.shards.replica.telemetry.counts import FIRST_REFUSAL_CODE, Counts
 
 EARLY_GROUPS: Final = 4
 """Scales the number of answers that are collected before they are sent in the middle of a round. The
@@ -45,7 +45,7 @@ _URGENT = frozenset(
 )
 
 
-class Keepalives:
+class KeepaliveReply:
     """The reply to one keepalive of a client, to which each group adds its result: the session's lease is
     confirmed, the session is gone, or a slot move delays the confirmation."""
 
@@ -63,9 +63,9 @@ class Keepalives:
         parts = [self.confirmed, self.gone]
         if self.moving:
             parts.append(self.moving)
-        for at in range(0, max(1, *map(len, parts)), KEEPALIVE_LEASES_MAX):
-            end = at + KEEPALIVE_LEASES_MAX
-            yield encode_control(FrameKind.KEEPALIVE_REPLY, [number, *[part[at:end] for part in parts]])
+        for offset in range(0, max(1, *map(len, parts)), KEEPALIVE_LEASES_MAX):
+            end = offset + KEEPALIVE_LEASES_MAX
+            yield encode_control(FrameKind.KEEPALIVE_REPLY, [number, *[part[offset:end] for part in parts]])
 
 
 class Outbox:
@@ -117,7 +117,7 @@ class Outbox:
         self._last_raft: Message | None = None
         """The last consensus message that was encoded, for the group ``_last_group``."""
         self._last_section = b""
-        self._keepalives: dict[tuple[NodeId, int, int], Keepalives] = {}
+        self._keepalives: dict[tuple[NodeId, int, int], KeepaliveReply] = {}
         self.internal: list[tuple[Origin, bytes]] = []
         """The answers to requests of this node's own components, which the engine delivers. Answers that are
         added during the delivery wait for the next round."""
@@ -143,12 +143,12 @@ class Outbox:
                 self._answer_count += 1
             else:
                 self._answer_count += count_answers(answer)
-                if code >= REFUSALS:
+                if code >= FIRST_REFUSAL_CODE:
                     self.counts.refused[code] += 1
                 if code == Code.QUOTA and self.over_quota is not None:
                     self.over_quota(connection, decode_answer(answer).result.decode(errors="replace"))
 
-    def answering(self) -> Iterable[int]:
+    def connections_with_answers(self) -> Iterable[int]:
         """The numbers of the client connections for which answers are waiting to be sent in this round."""
         return self._answers
 
@@ -162,17 +162,17 @@ class Outbox:
     def raft(self, node: NodeId, group: GroupId, message: Message) -> None:
         """Sends a consensus message of ``group`` to ``node``, which runs the receiving replica. The
         heartbeats of all groups for one node are combined into one section."""
-        if message.kind in BEATS:
+        if message.kind in HEARTBEAT_KINDS:
             beats = self._beats.get(node)
             if beats is None:
                 beats = self._beats[node] = []
-            beats.append(encode_beat(group, message))
+            beats.append(encode_heartbeat(group, message))
             return
         priority = Priority.CONTROL if message.kind in _URGENT else Priority.LOG
         last = self._last_raft
-        if last is not None and group == self._last_group and are_alike(message, last):
+        if last is not None and group == self._last_group and differ_only_in_receiver(message, last):
             # A leader mostly sends all followers the same message, one after the other.
-            data = readdressed(self._last_section, message.receiver)
+            data = replace_receiver(self._last_section, message.receiver)
         else:
             data = encode_raft(group, message)
             self._last_group, self._last_raft, self._last_section = group, message, data
@@ -198,13 +198,13 @@ class Outbox:
         """Writes a line to the node's log that an operator should see."""
         self.effects.alarms.append(text)
 
-    def keepalive(self, node: NodeId, connection: int, number: int) -> Keepalives:
+    def keepalive(self, node: NodeId, connection: int, number: int) -> KeepaliveReply:
         """Returns the reply that is being built for the keepalive ``number`` from a connection on ``node``,
         and creates it if needed. Each group adds to it whether the session's lease is confirmed."""
         key = (node, connection, number)
         reply = self._keepalives.get(key)
         if reply is None:
-            reply = self._keepalives[key] = Keepalives()
+            reply = self._keepalives[key] = KeepaliveReply()
         return reply
 
     def expect_answers(self, groups: int) -> None:
@@ -219,36 +219,36 @@ class Outbox:
         """Sends the answers collected so far if they are many, so that their clients can proceed while the
         round is still running."""
         if self._answer_count >= self._early_min and self.send is not None:
-            self.counts.settle()
+            self.counts.record_latencies()
             self.send(Effects(clients=self._take_answers()))
 
     def _take_answers(self) -> dict[int, list[bytes]]:
         """Removes the answers that were collected for this node's clients, and returns them as encoded
         frames, by connection number."""
         answers, self._answers, self._answer_count = self._answers, {}, 0
-        return {connection: given.frames() for connection, given in answers.items()}
+        return {connection: writer.frames() for connection, writer in answers.items()}
 
     def take_peers(self) -> dict[NodeId, list[tuple[int, bytes]]]:
         """Removes and returns the messages that were collected for other nodes, as (priority, encoded
         section) by node. Replies to forwarded keepalives are not included; they are encoded at the end of the
         round."""
-        self._join_beats()
+        self._combine_heartbeats()
         peers, self.effects.peers = self.effects.peers, {}
         return peers
 
-    def _join_beats(self) -> None:
+    def _combine_heartbeats(self) -> None:
         if not self._beats:
             return
         for peer, beats in self._beats.items():
-            self.peer(peer, Priority.CONTROL, section(SectionKind.HEARTBEATS, b"".join(beats)))
+            self.peer(peer, Priority.CONTROL, encode_section(SectionKind.HEARTBEATS, b"".join(beats)))
         self._beats = {}
 
     def take(self) -> Effects:
         """Returns all messages, answers and log lines of this round as effects for the driver, and empties
         the outbox."""
-        self._join_beats()
+        self._combine_heartbeats()
         if self._keepalives:
-            self._confirm_keepalives()
+            self._send_keepalive_replies()
         effects = self.effects
         if self._answers:
             answers = self._take_answers()
@@ -263,12 +263,12 @@ class Outbox:
         self._last_raft, self._last_section = None, b""
         return effects
 
-    def _confirm_keepalives(self) -> None:
-        for (node, connection, number), given in self._keepalives.items():
-            for frame in given.frames(number):
+    def _send_keepalive_replies(self) -> None:
+        for (node, connection, number), reply in self._keepalives.items():
+            for frame in reply.frames(number):
                 if node == self._node:
                     self.client(connection, frame)
                 else:
                     payload = connection.to_bytes(8, "big", signed=True) + frame
-                    self.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE_REPLY, payload))
+                    self.peer(node, Priority.CONTROL, encode_section(SectionKind.KEEPALIVE_REPLY, payload))
         self._keepalives = {}

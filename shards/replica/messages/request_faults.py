@@ -13,12 +13,12 @@ from traceback import format_exception
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 
 
-def contain(alarm: Callable[[str], object], what: str, error: Exception) -> str:
+def contain_request_error(alarm: Callable[[str], object], description: str, error: Exception) -> str:
     """Keeps an unexpected error in one request from stopping the node. Logs ``error`` by calling ``alarm``,
-    with ``what`` as the request's description, and returns the error message for the client. Errors of the
-    store are raised again, because they must stop the node."""
+    with ``description`` as the request's description, and returns the error message for the client. Errors of
+    the store are raised again, because they must stop the node."""
     if isinstance(error, (StoreFailed, StoreDamaged)):
         raise error
     trace = "".join(format_exception(error))
-    alarm(f"{what} failed, and the node goes on: {error!r}\n{trace}")
+    alarm(f"{description} failed, and the node goes on: {error!r}\n{trace}")
     return f"the node failed to answer this request ({error!r}); its log says where"

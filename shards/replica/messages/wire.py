@@ -119,14 +119,14 @@ SECTION_HEADER: Final = struct.Struct(">BI")
 SECTION_HEADER_BYTES: Final = 5
 PIECE_HEADER: Final = struct.Struct(">Q?")
 _RAFT: Final = struct.Struct(">IBB9QI")
-_KIND_AT: Final = 4
-_FLAGS_AT: Final = 5
-_INDEX_AT: Final = 30
-_COUNT_AT: Final = 78
+_KIND_OFFSET: Final = 4
+_FLAGS_OFFSET: Final = 5
+_INDEX_OFFSET: Final = 30
+_COUNT_OFFSET: Final = 78
 """The offset of the number of entries in an encoded Raft message. The three offsets above also refer to
 ``_RAFT``."""
 _RAFT_SECTION: Final = struct.Struct(">BI" + "IBB9QI")
-_RECEIVER_AT: Final = struct.calcsize(">BI" + "IBBQ")
+_RECEIVER_OFFSET: Final = struct.calcsize(">BI" + "IBBQ")
 RAFT_BYTES: Final = _RAFT.size
 """Size of a Raft message without entries."""
 _FORWARD: Final = struct.Struct(">qQI")
@@ -136,42 +136,42 @@ _ANSWER_SECTION: Final = struct.Struct(">BI" + "qQ")
 _READ_ASK: Final = struct.Struct(">IQ")
 _READ_REPLY: Final = struct.Struct(">IQQ")
 _WITHDRAWN: Final = struct.Struct(">q")
-BEATS: Final = frozenset((MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_REPLY))
+HEARTBEAT_KINDS: Final = frozenset((MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_REPLY))
 """Kinds of messages that share a HEARTBEATS section."""
 _FIRST_KIND: Final = MessageKind.PRE_VOTE
 _LAST_KIND: Final = MessageKind.FETCHED
 _NO_ENTRIES: Final[tuple[Entry, ...]] = ()
 
 
-def frame(kind: int, payload: bytes) -> bytes:
+def encode_peer_frame(kind: int, payload: bytes) -> bytes:
     """Encodes a frame for another node, with its header. Raises :class:`InvariantViolation` if the payload
     exceeds ``PEER_FRAME_BYTES_MAX``."""
     return encode_frame(kind, payload, PEER_FRAME_BYTES_MAX)
 
 
-def section(kind: int, payload: bytes) -> bytes:
+def encode_section(kind: int, payload: bytes) -> bytes:
     """Encodes one section for a frame to another node: its :class:`SectionKind`, its length and its
     payload."""
     return SECTION_HEADER.pack(kind, len(payload)) + payload
 
 
-def sections(payload: bytes) -> Iterator[tuple[int, bytes]]:
+def split_sections(payload: bytes) -> Iterator[tuple[int, bytes]]:
     """Splits the payload of a frame from another node into its sections, and yields (kind, payload) for each.
     Raises :class:`ProtocolError` at a truncated section, after yielding the sections before it."""
-    at = 0
-    while at < len(payload):
-        stop = section_end(payload, at)
-        yield payload[at], payload[at + SECTION_HEADER_BYTES : stop]
-        at = stop
+    offset = 0
+    while offset < len(payload):
+        stop = section_end(payload, offset)
+        yield payload[offset], payload[offset + SECTION_HEADER_BYTES : stop]
+        offset = stop
 
 
-def section_end(payload: bytes, at: int) -> int:
+def section_end(payload: bytes, offset: int) -> int:
     """Returns the offset just after the section that begins at ``offset`` in a frame's payload. Raises
     :class:`ProtocolError` if the section is truncated."""
-    begin = at + SECTION_HEADER_BYTES
+    begin = offset + SECTION_HEADER_BYTES
     if begin > len(payload):
         raise ProtocolError("a section's header is cut off")
-    size = u32_at(payload, at + 1)
+    size = u32_at(payload, offset + 1)
     if begin + size > len(payload):
         raise ProtocolError(f"a section of {size} bytes runs beyond its frame")
     return begin + size
@@ -199,7 +199,7 @@ def lane_of(data: bytes) -> bytes:
 def is_submission(data: bytes) -> bool:
     """Whether an encoded section with a consensus message carries a NOPaxos leader's proposal to the
     sequencer, which numbers proposals and sends them to all replicas."""
-    return data[SECTION_HEADER_BYTES + _KIND_AT] == MessageKind.SUBMIT
+    return data[SECTION_HEADER_BYTES + _KIND_OFFSET] == MessageKind.SUBMIT
 
 
 def encode_raft(group: GroupId, message: Message) -> bytes:
@@ -251,79 +251,83 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
     return b"".join(parts)
 
 
-def are_alike(one: Message, other: Message) -> bool:
+def differ_only_in_receiver(first: Message, second: Message) -> bool:
     """Whether two messages of a group differ only in their receivers."""
     if (
-        one.kind != other.kind
-        or one.sender != other.sender
-        or one.term != other.term
-        or one.index != other.index
-        or one.log_term != other.log_term
-        or one.commit != other.commit
-        or one.reject != other.reject
-        or one.hint != other.hint
-        or one.context != other.context
-        or one.clock != other.clock
-        or len(one.entries) != len(other.entries)
+        first.kind != second.kind
+        or first.sender != second.sender
+        or first.term != second.term
+        or first.index != second.index
+        or first.log_term != second.log_term
+        or first.commit != second.commit
+        or first.reject != second.reject
+        or first.hint != second.hint
+        or first.context != second.context
+        or first.clock != second.clock
+        or len(first.entries) != len(second.entries)
     ):
         return False
-    return all(entry is other.entries[at] for at, entry in enumerate(one.entries))
+    return all(entry is second.entries[position] for position, entry in enumerate(first.entries))
 
 
-def readdressed(section: bytes, receiver: ReplicaId) -> bytes:
+def replace_receiver(section: bytes, receiver: ReplicaId) -> bytes:
     """Returns a copy of an encoded consensus message with ``receiver`` as its receiving replica. This saves
     encoding the same message again for each follower."""
-    return section[:_RECEIVER_AT] + receiver.to_bytes(8, "big") + section[_RECEIVER_AT + 8 :]
+    return section[:_RECEIVER_OFFSET] + receiver.to_bytes(8, "big") + section[_RECEIVER_OFFSET + 8 :]
 
 
 def decode_raft(payload: bytes) -> tuple[GroupId, Message]:
     """Decodes the payload of a section that carries one consensus message, and returns (group, message).
     Raises :class:`ProtocolError` if it is malformed, if a log entry fails its checksum, or if the entries'
     indexes have a gap."""
-    return raft_at(payload, 0, len(payload))
+    return decode_raft_at(payload, 0, len(payload))
 
 
-def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
+def decode_raft_at(data: bytes, start: int, end: int) -> tuple[GroupId, Message]:
     """Decodes the consensus message in ``data[start:end]`` without copying that slice, and returns (group,
     message). Raises :class:`ProtocolError` if the message or one of its log entries is malformed."""
-    if end - at < RAFT_BYTES:
-        raise ProtocolError(f"a Raft message of {end - at} bytes is too short")
-    kind, flags, count = data[at + _KIND_AT], data[at + _FLAGS_AT], u32_at(data, at + _COUNT_AT)
+    if end - start < RAFT_BYTES:
+        raise ProtocolError(f"a Raft message of {end - start} bytes is too short")
+    kind, flags, count = (
+        data[start + _KIND_OFFSET],
+        data[start + _FLAGS_OFFSET],
+        u32_at(data, start + _COUNT_OFFSET),
+    )
     if not _FIRST_KIND <= kind <= _LAST_KIND or flags > 1:
         raise ProtocolError(f"a Raft message of unknown kind {kind}, flags {flags}")
     if count:
         if kind != MessageKind.APPEND and kind < MessageKind.SUBMIT:
             raise ProtocolError(f"entries in a Raft message of kind {kind}")
-        entries = _entries(data, at + RAFT_BYTES, end, u64_at(data, at + _INDEX_AT), count)
+        entries = _decode_entries(data, start + RAFT_BYTES, end, u64_at(data, start + _INDEX_OFFSET), count)
     elif kind == MessageKind.COPY:
         raise ProtocolError("a copy of a log without entries")
-    elif end - at == RAFT_BYTES:
+    elif end - start == RAFT_BYTES:
         entries = _NO_ENTRIES
     else:
         raise ProtocolError("extra bytes after a Raft message")
-    return GroupId(u32_at(data, at)), _message_at(data, at, entries)
+    return GroupId(u32_at(data, start)), _decode_message_at(data, start, entries)
 
 
-def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
+def _decode_message_at(data: bytes, offset: int, entries: tuple[Entry, ...]) -> Message:
     """Decodes the consensus message at ``offset``, which the caller has validated, and attaches
     ``entries``. The fields' offsets follow the struct ``_RAFT``."""
     return Message(
-        data[at + _KIND_AT],
-        ReplicaId(u64_at(data, at + 6)),
-        ReplicaId(u64_at(data, at + 14)),
-        Term(u64_at(data, at + 22)),
-        Index(u64_at(data, at + _INDEX_AT)),
-        Term(u64_at(data, at + 38)),
-        Index(u64_at(data, at + 46)),
+        data[offset + _KIND_OFFSET],
+        ReplicaId(u64_at(data, offset + 6)),
+        ReplicaId(u64_at(data, offset + 14)),
+        Term(u64_at(data, offset + 22)),
+        Index(u64_at(data, offset + _INDEX_OFFSET)),
+        Term(u64_at(data, offset + 38)),
+        Index(u64_at(data, offset + 46)),
         entries,
-        data[at + _FLAGS_AT] == 1,
-        Index(u64_at(data, at + 54)),
-        u64_at(data, at + 62),
-        u64_at(data, at + 70),
+        data[offset + _FLAGS_OFFSET] == 1,
+        Index(u64_at(data, offset + 54)),
+        u64_at(data, offset + 62),
+        u64_at(data, offset + 70),
     )
 
 
-def encode_beat(group: GroupId, message: Message) -> bytes:
+def encode_heartbeat(group: GroupId, message: Message) -> bytes:
     """Encodes one group's heartbeat or heartbeat reply, as an item of the section that carries the heartbeats
     of all groups to a node."""
     return _RAFT.pack(
@@ -343,36 +347,36 @@ def encode_beat(group: GroupId, message: Message) -> bytes:
     )
 
 
-def decode_beats(payload: bytes) -> Iterator[tuple[GroupId, Message]]:
+def decode_heartbeats(payload: bytes) -> Iterator[tuple[GroupId, Message]]:
     """Decodes the section that carries the heartbeats and heartbeat replies of many groups, and yields
     (group, message) for each. Raises :class:`ProtocolError` at a malformed message, after yielding the
     messages before it."""
     if len(payload) % RAFT_BYTES:
         raise ProtocolError(f"a HEARTBEATS section of {len(payload)} bytes is cut off")
-    at = 0
-    while at < len(payload):
-        kind, flags = payload[at + _KIND_AT], payload[at + _FLAGS_AT]
-        if kind not in BEATS or flags > 1 or u32_at(payload, at + _COUNT_AT):
+    offset = 0
+    while offset < len(payload):
+        kind, flags = payload[offset + _KIND_OFFSET], payload[offset + _FLAGS_OFFSET]
+        if kind not in HEARTBEAT_KINDS or flags > 1 or u32_at(payload, offset + _COUNT_OFFSET):
             raise ProtocolError(f"a message of kind {kind}, flags {flags}, in a HEARTBEATS section")
-        yield GroupId(u32_at(payload, at)), _message_at(payload, at, _NO_ENTRIES)
-        at += RAFT_BYTES
+        yield GroupId(u32_at(payload, offset)), _decode_message_at(payload, offset, _NO_ENTRIES)
+        offset += RAFT_BYTES
 
 
-def _entries(data: bytes, at: int, end: int, previous: int, count: int) -> tuple[Entry, ...]:
+def _decode_entries(data: bytes, offset: int, end: int, previous_index: int, count: int) -> tuple[Entry, ...]:
     entries: list[Entry] = []
     try:
-        for expected in range(previous + 1, previous + 1 + count):
-            begin = at + 4
-            at = begin + u32_at(data, at) if begin <= end else begin
-            if at > end:
+        for expected_index in range(previous_index + 1, previous_index + 1 + count):
+            begin = offset + 4
+            offset = begin + u32_at(data, offset) if begin <= end else begin
+            if offset > end:
                 raise ProtocolError("the entries of a Raft message are cut off")
-            entry = decode_record(data[begin:at])
-            if entry.index != expected:
-                raise ProtocolError(f"entry {entry.index} instead of {expected}")
+            entry = decode_record(data[begin:offset])
+            if entry.index != expected_index:
+                raise ProtocolError(f"entry {entry.index} instead of {expected_index}")
             entries.append(entry)
     except StoreDamaged as error:
         raise ProtocolError(f"a Raft message: {error}") from None
-    if at != end:
+    if offset != end:
         raise ProtocolError("extra bytes after the entries of a Raft message")
     return tuple(entries)
 
@@ -412,7 +416,7 @@ def decode_answer_section(payload: bytes) -> tuple[int, int, bytes]:
 
 def encode_traces_section(connection: int, request: int, contexts: bytes) -> bytes:
     """Encodes the TRACES section, which carries the trace contexts of the request that is forwarded next."""
-    return section(SectionKind.TRACES, _ANSWER.pack(connection, request) + contexts)
+    return encode_section(SectionKind.TRACES, _ANSWER.pack(connection, request) + contexts)
 
 
 def decode_traces_section(payload: bytes) -> tuple[int, int, bytes]:
@@ -428,7 +432,7 @@ def decode_traces_section(payload: bytes) -> tuple[int, int, bytes]:
 def encode_withdrawn_section(connection: int) -> bytes:
     """Encodes the WITHDRAWN section, which tells a peer to drop a client connection's forwarded requests that
     it has not logged yet. ``connection`` is the number with which the requests were forwarded."""
-    return section(SectionKind.WITHDRAWN, _WITHDRAWN.pack(connection))
+    return encode_section(SectionKind.WITHDRAWN, _WITHDRAWN.pack(connection))
 
 
 def decode_withdrawn_section(payload: bytes) -> int:
@@ -444,7 +448,7 @@ def decode_withdrawn_section(payload: bytes) -> int:
 def encode_read_ask(group: GroupId, number: int) -> bytes:
     """Encodes the READ_ASK section, by which a follower asks the group's leader for its commit index. The
     reply repeats ``number``."""
-    return section(SectionKind.READ_ASK, _READ_ASK.pack(group, number))
+    return encode_section(SectionKind.READ_ASK, _READ_ASK.pack(group, number))
 
 
 def decode_read_ask(payload: bytes) -> tuple[GroupId, int]:
@@ -459,7 +463,7 @@ def decode_read_ask(payload: bytes) -> tuple[GroupId, int]:
 def encode_read_reply(group: GroupId, number: int, index: Index) -> bytes:
     """Encodes the READ_REPLY section, the leader's answer to a follower's request ``number`` for the commit
     index: at the time of the request, no entry after ``index`` was committed."""
-    return section(SectionKind.READ_REPLY, _READ_REPLY.pack(group, number, index))
+    return encode_section(SectionKind.READ_REPLY, _READ_REPLY.pack(group, number, index))
 
 
 def decode_read_reply(payload: bytes) -> tuple[GroupId, int, Index]:

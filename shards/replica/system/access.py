@@ -29,7 +29,7 @@ class Right:
     permits operating the cluster."""
 
 
-RIGHTS: Final = {Right.READ: "read", Right.WRITE: "write", Right.ADMIN: "admin"}
+RIGHT_NAMES: Final = {Right.READ: "read", Right.WRITE: "write", Right.ADMIN: "admin"}
 """The name of each right, as users write it."""
 ANY_TYPE: Final = 0
 ADMIN_ROLE: Final = "admin"
@@ -68,7 +68,7 @@ class Grant(NamedTuple):
             return False
         return name.startswith(self.name) if self.is_prefix else name == self.name
 
-    def touches(self, namespace: str, prefix: str) -> bool:
+    def may_cover_prefix(self, namespace: str, prefix: str) -> bool:
         """Whether the grant could apply to some primitive in ``namespace`` whose name begins with
         ``prefix``."""
         if self.namespace is not None and self.namespace != namespace:
@@ -76,7 +76,7 @@ class Grant(NamedTuple):
         return self.name.startswith(prefix) or (self.is_prefix and prefix.startswith(self.name))
 
 
-EVERYTHING: Final = Grant(Right.ADMIN, None, ANY_TYPE, "", True)
+ADMIN_GRANT: Final = Grant(Right.ADMIN, None, ANY_TYPE, "", True)
 
 
 class Token(NamedTuple):
@@ -94,16 +94,20 @@ class Token(NamedTuple):
     """A free-form comment on the token."""
 
 
-EXPIRY: Final = "token-expires-"
+TOKEN_EXPIRY_PREFIX: Final = "token-expires-"
 """The cluster setting ``token-expires-<token id>`` holds the time at which the token expires, in seconds
 since 1970. Each node refuses the token from then on by its own clock, which may be wrong. So an expired token
 stays stored until an administrator revokes it."""
 
 
-def expiries(settings: Mapping[str, Any]) -> dict[str, int]:
+def read_token_expiries(settings: Mapping[str, Any]) -> dict[str, int]:
     """Reads from the cluster's settings when access tokens expire. Returns seconds since 1970 by token id.
     The result may include tokens that were revoked."""
-    return {name.removeprefix(EXPIRY): at for name, at in settings.items() if name.startswith(EXPIRY)}
+    return {
+        name.removeprefix(TOKEN_EXPIRY_PREFIX): expires_s
+        for name, expires_s in settings.items()
+        if name.startswith(TOKEN_EXPIRY_PREFIX)
+    }
 
 
 class Access(NamedTuple):
@@ -124,8 +128,8 @@ class Access(NamedTuple):
     def has_expired(self, token: str, now_s: float) -> bool:
         """Whether the token with the id ``token`` has expired at the time ``now_s``, in seconds since
         1970."""
-        at = self.expires.get(token)
-        return at is not None and at <= now_s
+        expires_s = self.expires.get(token)
+        return expires_s is not None and expires_s <= now_s
 
     def grants_of(self, user: str) -> tuple[Grant, ...] | None:
         """Returns the permissions of all of a user's roles; None if there is no such user. Roles that do not
@@ -134,12 +138,12 @@ class Access(NamedTuple):
         if roles is None:
             return None
         if ADMIN_ROLE in roles:
-            return (EVERYTHING,)
+            return (ADMIN_GRANT,)
         return tuple(grant for role in roles for grant in self.roles.get(role, ()))
 
     def is_administrator(self, user: str) -> bool:
         """Whether the user may operate the cluster."""
-        return right_for_all(self.grants_of(user) or ()) == Right.ADMIN
+        return cluster_wide_right(self.grants_of(user) or ()) == Right.ADMIN
 
 
 NO_ACCESS: Final = Access(False, {}, {}, {})
@@ -149,8 +153,11 @@ NO_ACCESS: Final = Access(False, {}, {}, {})
 def digest_of(access: Access) -> bytes:
     """Returns a hash of the access control state. Two nodes get the same hash if they know the same users,
     roles and tokens."""
-    known = [access.is_on, *(sorted(table.items()) for table in (access.users, access.roles, access.expires))]
-    return sha256(repr([known, sorted(access.tokens)]).encode()).digest()
+    contents = [
+        access.is_on,
+        *(sorted(table.items()) for table in (access.users, access.roles, access.expires)),
+    ]
+    return sha256(repr([contents, sorted(access.tokens)]).encode()).digest()
 
 
 def right_for(grants: Iterable[Grant], namespace: str, type: int, name: str) -> int:
@@ -159,7 +166,7 @@ def right_for(grants: Iterable[Grant], namespace: str, type: int, name: str) -> 
     return max((grant.right for grant in grants if grant.covers(namespace, type, name)), default=Right.NONE)
 
 
-def right_for_all(grants: Iterable[Grant]) -> int:
+def cluster_wide_right(grants: Iterable[Grant]) -> int:
     """Returns the highest :class:`Right` (none, read, write or admin) among those permissions in ``grants``
     that apply to all namespaces, types and names."""
     return max((grant.right for grant in grants if grant.is_for_all), default=Right.NONE)

@@ -28,7 +28,7 @@ class SlowMark(NamedTuple):
     """How often the balancer has drained a host lately."""
 
 
-def slow_mark(state: ClusterState) -> SlowMark:
+def read_slow_mark(state: ClusterState) -> SlowMark:
     """Reads from the cluster's settings which host the balancer has drained, that is, relieved of its
     leaderships, for being slow. The result's ``node`` is a node on that host, or 0 if there is no such
     host."""
@@ -36,7 +36,7 @@ def slow_mark(state: ClusterState) -> SlowMark:
     return SlowMark(node, times)
 
 
-def on_same_hosts(state: ClusterState, nodes: Iterable[int]) -> list[NodeId]:
+def nodes_on_same_hosts(state: ClusterState, nodes: Iterable[int]) -> list[NodeId]:
     """Returns all nodes that run on the same host as one of ``nodes``. Entries of ``nodes`` that are lost or
     have left the cluster are ignored."""
     infos = state.shard_map.nodes
@@ -50,16 +50,16 @@ def drained_nodes(state: ClusterState | None) -> dict[NodeId, str]:
     ``manual`` if an administrator drained its host, or ``slow`` if the balancer did."""
     if state is None:
         return {}
-    drained = dict.fromkeys(on_same_hosts(state, [slow_mark(state).node]), SLOW)
-    drained.update(dict.fromkeys(on_same_hosts(state, state.settings.get(Setting.DRAINED, ())), MANUAL))
+    drained = dict.fromkeys(nodes_on_same_hosts(state, [read_slow_mark(state).node]), SLOW)
+    drained.update(dict.fromkeys(nodes_on_same_hosts(state, state.settings.get(Setting.DRAINED, ())), MANUAL))
     return drained
 
 
-def preferred_leader(placed: tuple[PlacedReplica, ...], drained: Container[NodeId]) -> NodeId:
-    """Returns the node that should lead a group with the given ``placed``. That is the node of the first
+def preferred_leader(replicas: tuple[PlacedReplica, ...], drained: Container[NodeId]) -> NodeId:
+    """Returns the node that should lead a group with the given ``replicas``. That is the node of the first
     voter that is not in ``drained``, the nodes that should not lead. If all voters are drained, it is the
     node of the first replica."""
-    for replica in placed:
+    for replica in replicas:
         if replica.role == ReplicaRole.VOTER and replica.node not in drained:
             return replica.node
-    return placed[0].node
+    return replicas[0].node

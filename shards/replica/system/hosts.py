@@ -47,7 +47,7 @@ def members_by_host(state: ClusterState) -> dict[str, list[Member]]:
     return by_host
 
 
-def with_its_processes(state: ClusterState, member: Member) -> list[Member]:
+def member_and_siblings(state: ClusterState, member: Member) -> list[Member]:
     """Returns a list that begins with ``member``. If that is the first of several nodes on one host, such as
     ``n1``, the host's other nodes follow: ``n1+2``, ``n1+3`` and so on."""
     name = state.shard_map.nodes[member.node].name

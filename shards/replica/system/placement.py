@@ -76,7 +76,7 @@ class Placement:
         "_revision",
         "_slots",
         "_system_nodes",
-        "changed",
+        "changed_groups",
         "node",
     )
 
@@ -89,7 +89,7 @@ class Placement:
         """The state machine of this node's replica of group 0."""
         self._machines: Final = machines()
         """The state machines of the data groups. They keep no state, so the groups share them."""
-        self.changed: frozenset[GroupId] | None = None
+        self.changed_groups: frozenset[GroupId] | None = None
         """The groups whose placement may have changed in the last :meth:`refresh`; None if any group may have
         changed."""
         self._revision = -1
@@ -97,13 +97,13 @@ class Placement:
         """The slots that each group got at bootstrap. They are cached here while replicas are being
         created."""
 
-    def form(self, initial: InitialCluster) -> StoredReplica:
+    def prepare_bootstrap(self, initial: InitialCluster) -> StoredReplica:
         """For a node that bootstraps a cluster: returns the initial state of its replica of group 0, in which
         all initial members vote."""
         self._system_nodes = {ReplicaId(node.id): node.id for node in initial.nodes}
         return _new_replica(SYSTEM_GROUP, ReplicaId(self.node), tuple(self._system_nodes))
 
-    def join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> StoredReplica:
+    def prepare_join(self, replica: ReplicaId, nodes: Mapping[ReplicaId, NodeId]) -> StoredReplica:
         """For a node that joins a cluster: records the nodes of group 0's replicas, and returns the initial
         state of its own replica of group 0."""
         self._system_nodes = dict(nodes)
@@ -116,11 +116,13 @@ class Placement:
             return False
         self._revision = applier.revision
         applier.query(state_query())
-        known, state = self._cluster.state, self._machine.state
+        previous_state, state = self._cluster.state, self._machine.state
         self._cluster.state = state
-        if state is None or (known is not None and known.shard_map.version == state.shard_map.version):
+        if state is None or (
+            previous_state is not None and previous_state.shard_map.version == state.shard_map.version
+        ):
             return False
-        self.changed = None if known is None else self._machine.changed
+        self.changed_groups = None if previous_state is None else self._machine.changed_groups
         return True
 
     def machines(self, group: GroupId) -> Mapping[int, Machine]:
@@ -135,7 +137,7 @@ class Placement:
             self._machine = machine
         return by_type
 
-    def ordering(self, group: GroupId) -> str:
+    def protocol_of(self, group: GroupId) -> str:
         """The name of the consensus protocol that the group's replica must use."""
         return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)
 
@@ -146,44 +148,45 @@ class Placement:
             return {placed.replica: placed.node for placed in state.placements[group]}
         return dict(self._system_nodes) if group == SYSTEM_GROUP else {}
 
-    def lists(self, identity: ReplicaIdentity) -> bool:
+    def is_assigned_here(self, identity: ReplicaIdentity) -> bool:
         """Whether the cluster's state assigns the replica ``identity`` to this node."""
         state = self._cluster.state
-        placed = () if state is None else state.placements.get(identity.group, ())
-        return any(member.replica == identity.replica and member.node == self.node for member in placed)
+        replicas = () if state is None else state.placements.get(identity.group, ())
+        return any(member.replica == identity.replica and member.node == self.node for member in replicas)
 
-    def is_older_than(self, replica: ReplicaId) -> bool:
+    def state_predates(self, replica: ReplicaId) -> bool:
         """Whether this node's copy of the cluster's state dates from before ``replica`` was created."""
         state = self._cluster.state
         return state is None or replica >= state.next_replica
 
-    def missing(self, groups: Container[GroupId]) -> list[MissingReplica]:
+    def find_missing_replicas(self, local_groups: Container[GroupId]) -> list[MissingReplica]:
         """Returns the replicas that this node must create: the latest change of the cluster's state assigns
-        them to this node, and their groups are not among ``groups``, which have a replica here already."""
+        them to this node, and their groups are not among ``local_groups``, which have a replica here
+        already."""
         state = self._cluster.state
         missing: list[MissingReplica] = []
         if state is None:
             return missing
-        for group in state.placements if self.changed is None else sorted(self.changed):
+        for group in state.placements if self.changed_groups is None else sorted(self.changed_groups):
             placements = state.placements.get(group, ())
-            mine = [placed.replica for placed in placements if placed.node == self.node]
-            if mine and group not in groups:
+            local_replicas = [placed.replica for placed in placements if placed.node == self.node]
+            if local_replicas and group not in local_groups:
                 voters = state.initial_replicas_of(group)
-                stored = _new_replica(group, mine[0], voters if mine[0] in voters else ())
-                slots = self._first_slots(state, group)
-                missing.append(MissingReplica(stored, slots, mine[0] == voters[0]))
+                stored = _new_replica(group, local_replicas[0], voters if local_replicas[0] in voters else ())
+                slots = self._initial_slots_of(state, group)
+                missing.append(MissingReplica(stored, slots, local_replicas[0] == voters[0]))
         self._slots.clear()
         return missing
 
-    def _first_slots(self, state: ClusterState, group: GroupId) -> list[int]:
+    def _initial_slots_of(self, state: ClusterState, group: GroupId) -> list[int]:
         """Returns the slots that the group owned at the cluster's bootstrap; none if it was created later. A
         new replica starts with these slots, and learns of later slot moves from the group's log."""
         if not 0 < group <= state.initial_groups:
             return []
         if not self._slots:
-            numbers = [GroupId(number) for number in range(1, state.initial_groups + 1)]
-            self._slots = {number: [] for number in numbers}
-            for slot, owner in enumerate(rebalance([None] * SLOTS, numbers)):
+            group_ids = [GroupId(number) for number in range(1, state.initial_groups + 1)]
+            self._slots = {number: [] for number in group_ids}
+            for slot, owner in enumerate(rebalance([None] * SLOTS, group_ids)):
                 self._slots[owner].append(slot)
         return self._slots[group]
 

@@ -15,7 +15,7 @@ from quorate.shards.replica.system.state import ClusterState, Setting
 
 STEP_MS: Final = 50
 """The election timeout and the heartbeat interval must be multiples of this, the engine's tick."""
-BEATS_MIN: Final = 4
+HEARTBEATS_MIN: Final = 4
 """The minimum number of heartbeat intervals in an election timeout."""
 
 
@@ -27,18 +27,18 @@ class Timing(NamedTuple):
     heartbeat_ms: int = 100
 
     @property
-    def patience(self) -> float:
+    def timeout_scale(self) -> float:
         """The ratio of the cluster's election timeout to the default. Other timeouts are multiplied by it if
         they include round trips between nodes, or an election."""
         return self.election_ms / ELECTION_MS
 
-    def objection(self) -> str:
+    def validation_error(self) -> str:
         """Returns the reason why these timeouts are invalid; empty if they are valid."""
         election, heartbeat = f"{self.election_ms / 1000:g} s", f"{self.heartbeat_ms / 1000:g} s"
         if not ELECTION_MS <= self.election_ms <= ELECTION_MS_MAX:
             allowed = f"{ELECTION_MS / 1000:g} to {ELECTION_MS_MAX / 1000:g} s"
             return f"an election timeout is {allowed}, not {election}"
-        longest_ms = self.election_ms // BEATS_MIN // STEP_MS * STEP_MS
+        longest_ms = self.election_ms // HEARTBEATS_MIN // STEP_MS * STEP_MS
         if not STEP_MS <= self.heartbeat_ms <= longest_ms:
             return (
                 f"with an election timeout of {election}, a heartbeat interval is {STEP_MS / 1000:g} to "
@@ -50,14 +50,14 @@ class Timing(NamedTuple):
         return ""
 
 
-USUAL: Final = Timing()
+DEFAULT_TIMING: Final = Timing()
 
 
 def timing_of(state: ClusterState | None) -> Timing:
     """Returns the cluster's election timeout and heartbeat interval. Returns the defaults if none are set, or
     if ``state`` is None because the cluster has not formed yet."""
     setting = None if state is None else state.settings.get(Setting.TIMING)
-    return USUAL if setting is None else Timing(setting[0], setting[1])
+    return DEFAULT_TIMING if setting is None else Timing(setting[0], setting[1])
 
 
 def describe_timing(timing: Timing) -> Timeouts:

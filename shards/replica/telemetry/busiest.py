@@ -11,20 +11,20 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.host.requests import command, query
 from quorate.primitives.wire.ids import GroupId, PrimitiveId
-from quorate.primitives.wire.operations import WANTED_KEY, Key, Refused
+from quorate.primitives.wire.operations import LOOKUP_KEY, Key, Refused
 from quorate.primitives.wire.records import Command, CommandBatch, Query
 from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 
 WINDOW_US: Final = 10_000_000
 """The length of a counting window. Reports cover the current window and the previous one."""
-ROUNDS: Final = 8
+ROUNDS_PER_SAMPLE: Final = 8
 """One call is sampled once in this many rounds of the engine's loop."""
-KINDS_MAX: Final = 10_000
+COMBINATIONS_MAX: Final = 10_000
 """The maximum number of combinations of primitive, key and client that one window counts. Further
 combinations are ignored."""
 
 
-class Sampled(NamedTuple):
+class CallSample(NamedTuple):
     """The group, primitive, key and client of a sampled call. Calls are counted by this tuple, to show what
     keeps a node busy."""
 
@@ -39,59 +39,61 @@ class Sampled(NamedTuple):
     """The client's connection to this node, for queries; otherwise 0."""
 
 
-class Busiest:
+class CallSampler:
     """Counts one node's sampled calls by primitive, key and client."""
 
-    __slots__ = ("_began_us", "_counts", "_draw", "_previous", "_window")
+    __slots__ = ("_began_us", "_counts", "_previous", "_random_state", "_window")
 
     def __init__(self) -> None:
-        self._counts: dict[Sampled, int] = {}
-        self._previous: dict[Sampled, int] = {}
+        self._counts: dict[CallSample, int] = {}
+        self._previous: dict[CallSample, int] = {}
         self._window = -1
         self._began_us = -1
-        self._draw = 1
+        self._random_state = 1
 
-    def draw(self, below: int) -> int:
+    def random_below(self, limit: int) -> int:
         """Returns a pseudo-random number with ``0 <= n < below``. The sequence is the same in each run."""
-        self._draw = (self._draw * 1103515245 + 12345) & 0x7FFFFFFF
-        return (self._draw >> 8) % below
+        self._random_state = (self._random_state * 1103515245 + 12345) & 0x7FFFFFFF
+        return (self._random_state >> 8) % limit
 
-    def add_entry(self, now_us: int, group: GroupId, entry: ProposedEntry, entries: int) -> None:
+    def add_entry(self, now_us: int, group: GroupId, entry: ProposedEntry, candidate_count: int) -> None:
         """Counts one random call from the applied log entry ``entry``, for the statistics of the busiest
-        primitives, keys and clients. The entry was itself drawn from ``entries`` candidates, so the call is
-        weighted by that number times the entry's number of calls."""
+        primitives, keys and clients. The entry was itself drawn from ``candidate_count`` candidates, so the
+        call is weighted by that number times the entry's number of calls."""
         records = entry.records
-        record = records[self.draw(len(records))]
+        record = records[self.random_below(len(records))]
         if isinstance(record, Command):
             calls, args = 1, record.args
         elif isinstance(record, CommandBatch):
-            calls, args = len(record.args), record.args[self.draw(len(record.args))]
+            calls, args = len(record.args), record.args[self.random_below(len(record.args))]
         else:
             return  # Records of the node itself and of sessions are not sampled.
-        sampled = Sampled(
+        sample = CallSample(
             group,
             record.type,
             record.primitive,
-            _key(record.type, record.op, args, is_query=False),
+            _find_key_argument(record.type, record.op, args, is_query=False),
             record.session_id,
             0,
         )
-        self._add(now_us, sampled, entries * len(records) * calls)
+        self._add(now_us, sample, candidate_count * len(records) * calls)
 
-    def add_query(self, now_us: int, group: GroupId, origin: Origin, asked: Query, queries: int) -> None:
-        """Counts the query ``asked`` for the statistics of the busiest primitives, keys and clients. It was
-        drawn at random from ``queries`` candidates, and is weighted by that number."""
-        key = _key(asked.type, asked.op, asked.args, is_query=True)
-        sampled = Sampled(group, asked.type, asked.primitive, key, b"", origin.connection)
-        self._add(now_us, sampled, queries)
+    def add_query(
+        self, now_us: int, group: GroupId, origin: Origin, request: Query, candidate_count: int
+    ) -> None:
+        """Counts the query ``request`` for the statistics of the busiest primitives, keys and clients. It was
+        drawn at random from ``candidate_count`` candidates, and is weighted by that number."""
+        key = _find_key_argument(request.type, request.op, request.args, is_query=True)
+        sample = CallSample(group, request.type, request.primitive, key, b"", origin.connection)
+        self._add(now_us, sample, candidate_count)
 
-    def _add(self, now_us: int, sampled: Sampled, calls: int) -> None:
-        self._roll(now_us)
-        count = self._counts.get(sampled, 0)
-        if count or len(self._counts) < KINDS_MAX:
-            self._counts[sampled] = count + calls * ROUNDS
+    def _add(self, now_us: int, sample: CallSample, calls: int) -> None:
+        self._advance_window(now_us)
+        count = self._counts.get(sample, 0)
+        if count or len(self._counts) < COMBINATIONS_MAX:
+            self._counts[sample] = count + calls * ROUNDS_PER_SAMPLE
 
-    def _roll(self, now_us: int) -> None:
+    def _advance_window(self, now_us: int) -> None:
         if self._began_us < 0:
             self._began_us = now_us
         window = now_us // WINDOW_US
@@ -100,24 +102,24 @@ class Busiest:
             self._counts = {}
             self._window = window
 
-    def lately(self, now_us: int) -> tuple[dict[Sampled, int], float]:
+    def recent_counts(self, now_us: int) -> tuple[dict[CallSample, int], float]:
         """Returns the estimated number of recent calls by primitive, key and client, and the seconds that
         these counts cover."""
-        self._roll(now_us)
+        self._advance_window(now_us)
         totals = dict(self._previous)
-        for sampled, count in self._counts.items():
-            totals[sampled] = totals.get(sampled, 0) + count
+        for sample, count in self._counts.items():
+            totals[sample] = totals.get(sample, 0) + count
         return totals, max(1, min(now_us - self._began_us, WINDOW_US + now_us % WINDOW_US)) / 1_000_000
 
 
-def _key(type_: int, op: int, args: Sequence[Any], *, is_query: bool) -> bytes:
+def _find_key_argument(type_: int, op: int, args: Sequence[Any], *, is_query: bool) -> bytes:
     """Returns the first of a call's arguments that is a key, such as a map's key. Empty if there is none, or
     if the operation is unknown."""
     try:
         operation = query(type_, op) if is_query else command(type_, op)
     except Refused:  # A node with a different release logged an operation that this one does not know.
         return b""
-    for at, argument in enumerate((*operation.arguments, *operation.each)):
-        if at < len(args) and (argument is WANTED_KEY or isinstance(argument, Key)):
-            return bytes(args[at])
+    for position, argument in enumerate((*operation.arguments, *operation.each)):
+        if position < len(args) and (argument is LOOKUP_KEY or isinstance(argument, Key)):
+            return bytes(args[position])
     return b""

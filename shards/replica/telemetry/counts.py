@@ -27,11 +27,11 @@ from quorate.router.wire.status import CallTotals
 from quorate.shards.replica.interfaces.effects import TracedCall
 from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 from quorate.shards.replica.interfaces.surroundings import Clock
-from quorate.shards.replica.telemetry.busiest import ROUNDS, Busiest
+from quorate.shards.replica.telemetry.busiest import ROUNDS_PER_SAMPLE, CallSampler
 from quorate.shards.replica.telemetry.slow_calls import NEVER_US, SlowCalls, command_name, query_name
 from quorate.shards.replica.telemetry.traces import Traces, trace_id
 
-CODES: Final = 256
+CODE_COUNT: Final = 256
 # Typed as Sequence, because compiled code would rebuild a plain tuple on each use.
 BOUNDS_US: Final[Sequence[int]] = (
     250,
@@ -50,11 +50,11 @@ BOUNDS_US: Final[Sequence[int]] = (
     5_000_000,
 )
 """Upper bounds of the buckets for durations."""
-REFUSALS: Final = Code.SESSION_LOST
+FIRST_REFUSAL_CODE: Final = Code.SESSION_LOST
 """The lowest answer code that counts as a refused request. All higher codes do too."""
 
 
-class Durations:
+class DurationHistogram:
     """A histogram of durations."""
 
     __slots__ = ("buckets", "sum_us")
@@ -67,26 +67,26 @@ class Durations:
 class CallCounts:
     """The outcomes and durations of either the commands or the queries of one type of primitive."""
 
-    __slots__ = ("durations", "ok", "others")
+    __slots__ = ("durations", "ok", "other_outcomes")
 
     def __init__(self) -> None:
         self.ok = 0
         """The number of single calls that were answered with OK."""
-        self.others: Final = [0] * CODES
+        self.other_outcomes: Final = [0] * CODE_COUNT
         """The number of calls that ``ok`` does not count, indexed by the answer's code. Successful commands
         of batches are counted here too."""
-        self.durations: Final = Durations()
+        self.durations: Final = DurationHistogram()
 
     @property
     def outcomes(self) -> list[int]:
         """A list whose item at index ``code`` is the number of calls that were answered with that result
         code."""
-        by_code = list(self.others)
+        by_code = list(self.other_outcomes)
         by_code[Code.OK] += self.ok
         return by_code
 
 
-class _Served:
+class _QueryRun:
     """A run of queries to one group and one type of primitive that arrived at the same time and were answered
     together. Their latency is recorded once for the whole run."""
 
@@ -111,44 +111,44 @@ class Counts:
 
     __slots__ = (
         "_above_us",
-        "_answered",
-        "_applied",
+        "_applied_entries",
         "_bucket",
         "_clock",
-        "_joining",
-        "_settled",
+        "_current_run",
+        "_query_runs",
+        "_rounds_recorded",
         "_up_to_us",
         "busiest",
         "commands",
-        "elected",
+        "elections_won",
         "entries",
         "leaderships_lost",
+        "newly_led_groups",
         "queries",
         "refused",
         "round_us",
         "slow",
         "traces",
-        "won",
     )
 
     def __init__(self, clock: Clock | None = None, slow_ms: int = 0) -> None:
         """``clock`` times the calls, and may be None if no timing is needed. Calls that take ``slow_ms`` or
         longer are logged; see :class:`SlowCalls`."""
         self._clock: Final = clock
-        self._applied: list[tuple[GroupId, ProposedEntry, CallCounts, int]] = []
-        """The entries that were applied since the last :meth:`settle`, as (group, entry, counters of a
-        primitive type, number of the entry's commands of that type). An entry with several types is listed
-        several times."""
-        self._answered: list[_Served] = []
-        """The queries that were answered since the last :meth:`settle`."""
-        self._joining: _Served | None = None
+        self._applied_entries: list[tuple[GroupId, ProposedEntry, CallCounts, int]] = []
+        """The entries that were applied since the last :meth:`record_latencies`, as (group, entry, counters
+        of a primitive type, number of the entry's commands of that type). An entry with several types is
+        listed several times."""
+        self._query_runs: list[_QueryRun] = []
+        """The queries that were answered since the last :meth:`record_latencies`."""
+        self._current_run: _QueryRun | None = None
         """The latest run of answered queries. The next query is added to it if it has the same group, type
         and arrival time."""
         self._bucket, self._above_us, self._up_to_us = 0, -1, BOUNDS_US[0]
         """The bucket of the last duration, and that bucket's bounds. They are cached because the next
         duration usually falls into the same bucket."""
-        self._settled = 0
-        self.busiest: Final = Busiest()
+        self._rounds_recorded = 0
+        self.busiest: Final = CallSampler()
         self.traces: Final = Traces()
         self.slow: Final = SlowCalls(slow_ms)
         self.round_us = 0
@@ -157,14 +157,14 @@ class Counts:
         """Counts of the commands that this node proposed as a leader and then applied, by primitive type."""
         self.queries: Final[dict[int, CallCounts]] = {}
         """Counts of the queries that this node answered, by primitive type."""
-        self.refused: Final = [0] * CODES
+        self.refused: Final = [0] * CODE_COUNT
         """The number of refusals that this node's own clients got, indexed by result code."""
         self.entries = 0
         """The number of log entries that this node has applied."""
-        self.elected = 0
+        self.elections_won = 0
         """The number of elections that this node's replicas have won."""
         self.leaderships_lost = 0
-        self.won: Final[set[GroupId]] = set()
+        self.newly_led_groups: Final[set[GroupId]] = set()
         """The groups in which this node has won an election since the dashboards' event history last recorded
         them."""
 
@@ -175,15 +175,17 @@ class Counts:
             "calls": sum(sum(counts.outcomes) for counts in calls),
             "slow": self.slow.count,
             "refused": sum(self.refused),
-            "elections_won": self.elected,
+            "elections_won": self.elections_won,
         }
 
-    def applied(self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]) -> None:
+    def count_applied_entry(
+        self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]
+    ) -> None:
         """Adds the commands of an entry that this node proposed and has just applied to the metrics, by
         primitive type and result code. ``answers`` has the encoded answer to each record, or None if its
         reply is deferred."""
         last_type, total, counts = -1, 0, None
-        for at, record in enumerate(entry.records):
+        for position, record in enumerate(entry.records):
             if isinstance(record, (Command, CommandBatch)):
                 type_: int = record.type
             elif isinstance(record, (Register, TakeOver, EndSession)):
@@ -192,69 +194,66 @@ class Counts:
                 continue  # Skip the node's internal records: they are not client calls.
             if type_ != last_type or counts is None:  # An entry usually has commands of one type.
                 if counts is not None:
-                    self._applied.append((group, entry, counts, total))
+                    self._applied_entries.append((group, entry, counts, total))
                 last_type, total = type_, 0
                 counts = self.commands.get(type_)
                 if counts is None:
                     counts = self.commands[type_] = CallCounts()
-            answer = answers[at]
+            answer = answers[position]
             if answer is not None and answer[0] == Code.OK:
                 counts.ok += 1
                 total += 1
             else:
-                total += count_outcomes(counts.others, answer)
+                total += count_outcomes(counts.other_outcomes, answer)
         if counts is not None:
-            self._applied.append((group, entry, counts, total))
+            self._applied_entries.append((group, entry, counts, total))
 
-    def answered(self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int) -> None:
+    def count_answered_query(
+        self, group: GroupId, origin: Origin, query: Query, answer: bytes, arrived_us: int
+    ) -> None:
         """Adds a query that was just answered to the metrics, by primitive type and result code. Its latency
         since ``arrived_us`` is recorded when the answers are sent."""
-        served = self._joining
-        if (
-            served is not None
-            and served.arrived_us == arrived_us
-            and served.group == group
-            and served.type == query.type
-        ):
-            served.calls += 1
-            counts = served.counts
+        run = self._current_run
+        if run is not None and run.arrived_us == arrived_us and run.group == group and run.type == query.type:
+            run.calls += 1
+            counts = run.counts
         else:
             type_: int = query.type
             type_counts = self.queries.get(type_)
             if type_counts is None:
                 type_counts = self.queries[type_] = CallCounts()
             counts = type_counts
-            served = _Served(group, origin, query, counts, arrived_us)
-            self._answered.append(served)
+            run = _QueryRun(group, origin, query, counts, arrived_us)
+            self._query_runs.append(run)
             # While calls are sampled or traced, each query is kept separately.
-            is_sampled = (self._settled + 1) % ROUNDS == 0
-            self._joining = None if is_sampled or self.traces.are_expected else served
+            is_sampled = (self._rounds_recorded + 1) % ROUNDS_PER_SAMPLE == 0
+            self._current_run = None if is_sampled or self.traces.has_pending else run
         if answer[0] == Code.OK:
             counts.ok += 1
         else:
-            counts.others[answer[0]] += 1
+            counts.other_outcomes[answer[0]] += 1
 
-    def settle(self) -> None:
+    def record_latencies(self) -> None:
         """Records the latency of all commands applied and queries answered since this method was last called,
         and notes the slow and the traced calls among them. Call it when the answers are sent."""
-        applied, answered = self._applied, self._answered
-        if applied:
-            self._applied = []
-        if answered:
-            self._answered, self._joining = [], None
-        elif not applied:
+        applied_entries, query_runs = self._applied_entries, self._query_runs
+        if applied_entries:
+            self._applied_entries = []
+        if query_runs:
+            self._query_runs, self._current_run = [], None
+        elif not applied_entries:
             return
         now_us = self.round_us if self._clock is None else self._clock.monotonic_us()
-        self._settled += 1
-        if self._settled % ROUNDS == 0:
-            self._sample(now_us, applied, answered)
+        self._rounds_recorded += 1
+        if self._rounds_recorded % ROUNDS_PER_SAMPLE == 0:
+            self._sample_one_call(now_us, applied_entries, query_runs)
         limit_us = self.slow.limit_us
-        are_traced, trace = self.traces.are_expected, ""
+        are_traced, trace = self.traces.has_pending, ""
         last_entry: ProposedEntry | None = None
-        for group, entry, counts, total in applied:
+        for group, entry, counts, total in applied_entries:
             duration_us = now_us - entry.arrived_us
             if not self._above_us < duration_us <= self._up_to_us:
-                self._find_bucket(duration_us)
+                self._select_bucket(duration_us)
             durations = counts.durations
             durations.buckets[self._bucket] += total
             durations.sum_us += duration_us * total
@@ -266,39 +265,37 @@ class Counts:
             if duration_us >= limit_us:
                 self.slow.add_entry(group, entry, now_us, trace)
         trace = ""
-        for served in answered:
-            arrived_us = served.arrived_us
+        for run in query_runs:
+            arrived_us = run.arrived_us
             duration_us = now_us - arrived_us
             if not self._above_us < duration_us <= self._up_to_us:
-                self._find_bucket(duration_us)
-            durations = served.counts.durations
-            durations.buckets[self._bucket] += served.calls
-            durations.sum_us += duration_us * served.calls
+                self._select_bucket(duration_us)
+            durations = run.counts.durations
+            durations.buckets[self._bucket] += run.calls
+            durations.sum_us += duration_us * run.calls
             if are_traced:
-                trace = self._trace_query(served, now_us)
+                trace = self._trace_query(run, now_us)
             if duration_us >= limit_us:
-                self.slow.add_query(
-                    served.group, served.query, served.calls, arrived_us, self.round_us, now_us, trace
-                )
+                self.slow.add_query(run.group, run.query, run.calls, arrived_us, self.round_us, now_us, trace)
 
-    def _sample(
+    def _sample_one_call(
         self,
         now_us: int,
-        applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
-        answered: Sequence[_Served],
+        applied_entries: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
+        query_runs: Sequence[_QueryRun],
     ) -> None:
-        """Picks one call at random from the log entries in ``applied`` and the queries in ``answered``, and
-        counts it for the statistics of the busiest primitives, keys and clients."""
-        number = len(applied) + len(answered)
-        at = self.busiest.draw(number)
-        if at < len(applied):
-            group, entry, _, _ = applied[at]
-            self.busiest.add_entry(now_us, group, entry, number)
+        """Picks one call at random from the log entries in ``applied_entries`` and the queries in
+        ``query_runs``, and counts it for the statistics of the busiest primitives, keys and clients."""
+        candidate_count = len(applied_entries) + len(query_runs)
+        position = self.busiest.random_below(candidate_count)
+        if position < len(applied_entries):
+            group, entry, _, _ = applied_entries[position]
+            self.busiest.add_entry(now_us, group, entry, candidate_count)
         else:
-            served = answered[at - len(applied)]
-            self.busiest.add_query(now_us, served.group, served.origin, served.query, number)
+            run = query_runs[position - len(applied_entries)]
+            self.busiest.add_query(now_us, run.group, run.origin, run.query, candidate_count)
 
-    def _find_bucket(self, duration_us: int) -> None:
+    def _select_bucket(self, duration_us: int) -> None:
         bucket = self._bucket = bisect_left(BOUNDS_US, duration_us)
         self._above_us = BOUNDS_US[bucket - 1] if bucket else -1
         self._up_to_us = BOUNDS_US[bucket] if bucket < len(BOUNDS_US) else NEVER_US
@@ -313,14 +310,14 @@ class Counts:
             ("commit", committed_us),
             ("apply", now_us),
         )
-        for at, origin in enumerate(entry.origins):
+        for position, origin in enumerate(entry.origins):
             contexts = self.traces.pop(origin.connection, origin.request)
             if contexts:
                 first_trace = first_trace or trace_id(contexts[0])
-                self.traces.served(
+                self.traces.add_finished(
                     TracedCall(
                         contexts,
-                        command_name(entry.records[at]),
+                        command_name(entry.records[position]),
                         group,
                         len(entry.records),
                         entry.arrived_us,
@@ -329,13 +326,13 @@ class Counts:
                 )
         return first_trace
 
-    def _trace_query(self, served: _Served, now_us: int) -> str:
-        contexts = self.traces.pop(served.origin.connection, served.origin.request)
+    def _trace_query(self, run: _QueryRun, now_us: int) -> str:
+        contexts = self.traces.pop(run.origin.connection, run.origin.request)
         if not contexts:
             return ""
-        steps = (("wait", max(self.round_us, served.arrived_us)), ("read", now_us))
-        name = query_name(served.query)
-        self.traces.served(TracedCall(contexts, name, served.group, 1, served.arrived_us, steps))
+        steps = (("wait", max(self.round_us, run.arrived_us)), ("read", now_us))
+        name = query_name(run.query)
+        self.traces.add_finished(TracedCall(contexts, name, run.group, 1, run.arrived_us, steps))
         return trace_id(contexts[0])
 
 
@@ -351,8 +348,8 @@ def count_outcomes(outcomes: list[int], answer: bytes | None) -> int:
     if code == Code.BATCH_OK:
         outcomes[Code.OK] += count
         return count
-    at = ANSWER_HEADER.size
+    offset = ANSWER_HEADER.size
     for _ in range(count):
-        outcomes[answer[at + 4]] += 1
-        at += 4 + u32_at(answer, at)
+        outcomes[answer[offset + 4]] += 1
+        offset += 4 + u32_at(answer, offset)
     return count

@@ -11,41 +11,41 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.router.wire.frames import FrameKind, malformed
+from quorate.router.wire.frames import FrameKind, malformed_error
 from quorate.shards.replica.interfaces.effects import TracedCall
 
 CONTEXT_BYTES: Final = 25
 """The size of an encoded trace context: a 16-byte trace id, the 8-byte id of the client's span, and one byte
 of W3C Trace Context flags."""
-WAITING_MAX: Final = 4096
+PENDING_REQUESTS_MAX: Final = 4096
 """The maximum number of requests whose trace contexts are kept until they are served. Beyond this number the
 oldest is dropped; that request was most likely refused."""
 CONTEXTS_MAX: Final = 64
 """The maximum number of trace contexts that are kept for one request. A batch has one for each of its traced
 calls."""
 _TRACE_ID_BYTES: Final = 16
-_NONE: Final[tuple[bytes, ...]] = ()
+_NO_CONTEXTS: Final[tuple[bytes, ...]] = ()
 
 
 class Traces:
     """A node's part in distributed tracing. It keeps the trace contexts that clients send until their
     requests are served, and then the requests' timings until they are exported as spans."""
 
-    __slots__ = ("_done", "_waiting", "are_exported")
+    __slots__ = ("_finished_calls", "_waiting", "exports_spans")
 
     def __init__(self) -> None:
         self._waiting: Final[dict[tuple[int, int], tuple[bytes, ...]]] = {}
         """The trace contexts of the requests that are not served yet, by (connection, request)."""
-        self._done: list[TracedCall] = []
-        self.are_exported = False
+        self._finished_calls: list[TracedCall] = []
+        self.exports_spans = False
         """Whether the node exports spans. If not, trace ids appear only in the log lines about slow calls."""
 
     @property
-    def are_expected(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether trace contexts are registered for any request that has not been served yet."""
         return bool(self._waiting)
 
-    def announce(self, connection: int, items: Sequence[Any]) -> None:
+    def add_from_client(self, connection: int, items: Sequence[Any]) -> None:
         """Stores the distributed trace contexts that a client sends ahead of its requests on ``connection``.
         Each item is ``[request number, context]``. Raises :class:`ProtocolError` if an item is malformed."""
         for item in items:
@@ -56,32 +56,32 @@ class Traces:
                 or type(item[1]) is not bytes
                 or len(item[1]) != CONTEXT_BYTES
             ):
-                raise malformed(FrameKind.TRACES, items)
+                raise malformed_error(FrameKind.TRACES, items)
             self.add(connection, item[0], (item[1],))
 
     def add(self, connection: int, request: int, contexts: tuple[bytes, ...]) -> None:
         """Stores distributed trace contexts for the request with the number ``request`` on ``connection``,
         until that request is served."""
         key = (connection, request)
-        self._waiting[key] = (self._waiting.get(key, _NONE) + contexts)[:CONTEXTS_MAX]
-        if len(self._waiting) > WAITING_MAX:
+        self._waiting[key] = (self._waiting.get(key, _NO_CONTEXTS) + contexts)[:CONTEXTS_MAX]
+        if len(self._waiting) > PENDING_REQUESTS_MAX:
             del self._waiting[next(iter(self._waiting))]
 
     def pop(self, connection: int, request: int) -> tuple[bytes, ...]:
         """Removes and returns the trace contexts of a request; empty if the request is not traced."""
-        return self._waiting.pop((connection, request), _NONE)
+        return self._waiting.pop((connection, request), _NO_CONTEXTS)
 
-    def served(self, call: TracedCall) -> None:
+    def add_finished(self, call: TracedCall) -> None:
         """Keeps the timings of a served, traced request for :meth:`take`, if this node exports traces."""
-        if self.are_exported:
-            self._done.append(call)
+        if self.exports_spans:
+            self._finished_calls.append(call)
 
     def take(self) -> Sequence[TracedCall]:
         """Removes and returns the traced calls that were served since this method was last called."""
-        if not self._done:
+        if not self._finished_calls:
             return ()
-        done, self._done = self._done, []
-        return done
+        calls, self._finished_calls = self._finished_calls, []
+        return calls
 
 
 def trace_id(context: bytes) -> str:
@@ -99,4 +99,4 @@ def decode_contexts(data: bytes) -> tuple[bytes, ...]:
     :class:`ProtocolError` if ``data`` is empty or is not a whole number of contexts."""
     if not data or len(data) % CONTEXT_BYTES:
         raise ProtocolError(f"{len(data)} bytes of trace contexts; each has {CONTEXT_BYTES}")
-    return tuple(data[at : at + CONTEXT_BYTES] for at in range(0, len(data), CONTEXT_BYTES))
+    return tuple(data[offset : offset + CONTEXT_BYTES] for offset in range(0, len(data), CONTEXT_BYTES))

@@ -15,14 +15,14 @@ from ipaddress import ip_address
 from quorate.shards.runtime.process.config import Address
 
 
-def named_peers(name: str, cluster: Mapping[str, Sequence[Address]]) -> set[str]:
+def peers_found_by_dns(name: str, cluster: Mapping[str, Sequence[Address]]) -> set[str]:
     """Returns the peers that the node ``name`` reaches by a DNS name rather than an IP address, except the
     peers on its own host."""
     hosts = {peer: addresses[0][0] for peer, addresses in cluster.items()}
-    return {peer for peer, host in hosts.items() if host != hosts.get(name) and _is_name(host)}
+    return {peer for peer, host in hosts.items() if host != hosts.get(name) and _is_dns_name(host)}
 
 
-def _is_name(host: str) -> bool:
+def _is_dns_name(host: str) -> bool:
     try:
         ip_address(host)
     except ValueError:
@@ -35,21 +35,21 @@ class AwaitedPeers:
     ready."""
 
     def __init__(self, names: set[str]) -> None:
-        self._unmet = names
-        self._are_alive = False
+        self._never_connected = names
+        self._all_peers_alive = False
 
-    def met(self, name: str, *, misses_peer: bool) -> None:
+    def on_connected(self, name: str, *, misses_peer: bool) -> None:
         """Records that the peer ``name`` has connected. ``misses_peer`` says that this peer lacks a
         connection to some third node."""
-        self._unmet.discard(name)
-        self._are_alive = self._are_alive or not misses_peer
+        self._never_connected.discard(name)
+        self._all_peers_alive = self._all_peers_alive or not misses_peer
 
     def give_up(self) -> None:
         """Ends the wait, because cached addresses have expired by now."""
-        self._unmet.clear()
+        self._never_connected.clear()
 
     @property
     def names(self) -> list[str]:
         """The names of the peers to wait for. Empty until some peer has reported that it is connected to all
         the others."""
-        return sorted(self._unmet) if self._are_alive else []
+        return sorted(self._never_connected) if self._all_peers_alive else []

@@ -26,16 +26,17 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.replica.interfaces.store import StoreDamaged
-from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.messages.wire import PeerFrameKind, encode_peer_frame
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.orderings import RAFT
 from quorate.shards.replica.system.placement import LEVEL_UNKNOWN, InitialCluster
 from quorate.shards.replica.system.state import GROUPS_AUTO
 from quorate.shards.runtime.peers.handshake import decode_items
 
-_NO_ADMISSION: Final = "it can only join as a new node, with --join: see docs/run/change.md#replace-a-node"
+_JOIN_ADVICE: Final = "it can only join as a new node, with --join: see docs/run/change.md#replace-a-node"
 NODES_MAX: Final = 64
-"""The maximum number of nodes that a peer may list in its bootstrap message, a :class:`Statement`."""
+"""The maximum number of nodes that a peer may list in its bootstrap message, a
+:class:`BootstrapStatement`."""
 
 FoundingSet = tuple[tuple[str, bytes], ...]
 """Name and store id of every initial member, ordered by name."""
@@ -85,7 +86,7 @@ class NodeRecord(FoundingRecord, Protocol):
         ``OSError``."""
 
 
-class Started(NamedTuple):
+class StartOptions(NamedTuple):
     """The options that a node was started with."""
 
     name: str
@@ -104,7 +105,7 @@ class Started(NamedTuple):
     """The number of nodes on this host."""
 
 
-class Statement(NamedTuple):
+class BootstrapStatement(NamedTuple):
     """A node's options and bootstrap state. The node sends them to each peer when they connect, and again
     after every change. The field order is that of the protocol."""
 
@@ -136,69 +137,75 @@ class Compatibility(NamedTuple):
     """The reason why the two nodes cannot work together; empty if they can."""
 
     @property
-    def accepted(self) -> bool:
+    def is_compatible(self) -> bool:
         """Whether the two nodes can work together."""
         return not self.reason
 
 
-ACCEPTED: Final = Compatibility(False, False, "")
+COMPATIBLE: Final = Compatibility(False, False, "")
 
 
-def encode_statement(statement: Statement) -> bytes:
+def encode_statement(statement: BootstrapStatement) -> bytes:
     """Encodes a node's options and bootstrap state as a FOUNDING frame."""
-    further = 2 if statement.ordering != RAFT else int(statement.together)
-    return frame(PeerFrameKind.FOUNDING, pack(_listed(statement)[: len(_TYPES) + further]))
+    optional_count = 2 if statement.ordering != RAFT else int(statement.together)
+    return encode_peer_frame(
+        PeerFrameKind.FOUNDING, pack(_tuples_to_lists(statement)[: len(_STATEMENT_TYPES) + optional_count])
+    )
 
 
-def _listed(value: Any) -> Any:
-    return [_listed(part) for part in value] if isinstance(value, tuple) else value
+def _tuples_to_lists(value: Any) -> Any:
+    return [_tuples_to_lists(part) for part in value] if isinstance(value, tuple) else value
 
 
-_TYPES: Final = [str, bytes, str, str, list, int, int, list, bool, list, int]
+_STATEMENT_TYPES: Final = [str, bytes, str, str, list, int, int, list, bool, list, int]
 """The types of a statement's required fields. The optional fields ``together`` and ``ordering`` follow, but
 trailing fields with default values are not sent."""
 
 
-def decode_statement(payload: bytes) -> Statement:
+def decode_statement(payload: bytes) -> BootstrapStatement:
     """Decodes a peer's options and bootstrap state from the payload of a FOUNDING frame. Raises
     :class:`ProtocolError` if it is malformed."""
     items = decode_items(payload)
-    types = [*_TYPES, bool, str][: max(len(items), len(_TYPES))]
+    types = [*_STATEMENT_TYPES, bool, str][: max(len(items), len(_STATEMENT_TYPES))]
     if [type(item) for item in items] != types:
         raise ProtocolError("malformed founding statement")
-    items[4], items[7], items[9] = _pairs(items[4], str), _pairs(items[7], bytes), _pairs(items[9], str)
-    statement = Statement(*items)
+    items[4], items[7], items[9] = (
+        _decode_pairs(items[4], str),
+        _decode_pairs(items[7], bytes),
+        _decode_pairs(items[9], str),
+    )
+    statement = BootstrapStatement(*items)
     stores = (statement.store_id, *(store for _, store in statement.founding_set))
     if any(len(store) != 16 for store in stores):
         raise ProtocolError("a founding statement has a store id of a wrong length")
     names = [name for name, _ in statement.cluster]
-    founders = [name for name, _ in statement.founding_set]
-    if names != sorted(set(names)) or (founders and founders != names):
+    member_names = [name for name, _ in statement.founding_set]
+    if names != sorted(set(names)) or (member_names and member_names != names):
         raise ProtocolError("a founding statement's lists of nodes do not match")
     return statement
 
 
-def _pairs(rows: list[Any], kind: type) -> tuple[tuple[str, Any], ...]:
+def _decode_pairs(rows: list[Any], value_type: type) -> tuple[tuple[str, Any], ...]:
     if len(rows) > NODES_MAX or any(
-        type(row) is not list or [type(part) for part in row] != [str, kind] for row in rows
+        type(row) is not list or [type(part) for part in row] != [str, value_type] for row in rows
     ):
         raise ProtocolError("malformed list in a founding statement")
     return tuple((name, value) for name, value in rows)
 
 
-def compare(mine: Statement, theirs: Statement) -> Compatibility:
+def check_compatibility(mine: BootstrapStatement, theirs: BootstrapStatement) -> Compatibility:
     """Compares the options and bootstrap states of two nodes, and returns whether they can work together.
     Both nodes come to the same result, each from its own side."""
     if mine.formed and theirs.formed:
-        same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
-        return ACCEPTED if same else _two_clusters(mine, theirs)
+        is_same_cluster = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
+        return COMPATIBLE if is_same_cluster else _reject_other_cluster(mine, theirs)
     if mine.formed:
-        reason = _why_outside(theirs, mine)
+        reason = _explain_exclusion(theirs, mine)
         return Compatibility(False, bool(reason), reason)
     if theirs.formed:
-        reason = _why_outside(mine, theirs)
+        reason = _explain_exclusion(mine, theirs)
         return Compatibility(bool(reason), False, reason)
-    difference = _difference(mine, theirs)
+    difference = _describe_option_conflict(mine, theirs)
     if difference:
         # Decide which node stops. A node that has recorded the initial members' store ids keeps running;
         # otherwise the node that started later stops.
@@ -209,59 +216,61 @@ def compare(mine: Statement, theirs: Statement) -> Compatibility:
         )
         return Compatibility(i_stop, not i_stop, difference)
     if mine.founding_set and theirs.founding_set:
-        same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
-        return ACCEPTED if same else _two_sets(mine, theirs)
+        is_same_cluster = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
+        return COMPATIBLE if is_same_cluster else _reject_conflicting_sets(mine, theirs)
     if mine.founding_set and not _has_store_of(mine, theirs):
-        return Compatibility(False, True, _replaced_store(theirs, mine))
+        return Compatibility(False, True, _explain_replaced_store(theirs, mine))
     if theirs.founding_set and not _has_store_of(theirs, mine):
-        return Compatibility(True, False, _replaced_store(mine, theirs))
-    return ACCEPTED
+        return Compatibility(True, False, _explain_replaced_store(mine, theirs))
+    return COMPATIBLE
 
 
-def _names(founding_set: FoundingSet) -> tuple[str, ...]:
+def _member_names(founding_set: FoundingSet) -> tuple[str, ...]:
     return tuple(name for name, _ in founding_set)
 
 
-def _has_store_of(member: Statement, other: Statement) -> bool:
+def _has_store_of(member: BootstrapStatement, other: BootstrapStatement) -> bool:
     """Whether ``member`` has recorded ``other``, with the same store id, among the initial members."""
     return (other.name, other.store_id) in member.founding_set
 
 
-def _why_outside(other: Statement, member: Statement) -> str:
+def _explain_exclusion(other: BootstrapStatement, member: BootstrapStatement) -> str:
     """Returns why the node ``other``, which has not finished the bootstrap, does not belong to the cluster
     that ``member`` has formed. Returns an empty string if it does belong."""
-    names = _names(member.founding_set)
+    names = _member_names(member.founding_set)
     if other.name not in names:
-        founders = ", ".join(names)
-        return f"{other.name} is not one of the nodes that founded the cluster ({founders}); {_NO_ADMISSION}"
+        member_list = ", ".join(names)
+        return (
+            f"{other.name} is not one of the nodes that founded the cluster ({member_list}); {_JOIN_ADVICE}"
+        )
     if not _has_store_of(member, other):
-        return _replaced_store(other, member)
+        return _explain_replaced_store(other, member)
     if tuple(name for name, _ in other.cluster) != names:
-        return _difference(other, member)
+        return _describe_option_conflict(other, member)
     if other.founding_set != member.founding_set:
         return (
             f"{member.name} has formed the cluster with {other.name}, but the store of {other.name} has no "
-            f"record of it, so it has lost data; {_NO_ADMISSION}"
+            f"record of it, so it has lost data; {_JOIN_ADVICE}"
         )
-    return _difference(other._replace(cluster=member.cluster), member)
+    return _describe_option_conflict(other._replace(cluster=member.cluster), member)
 
 
-def _replaced_store(other: Statement, member: Statement) -> str:
+def _explain_replaced_store(other: BootstrapStatement, member: BootstrapStatement) -> str:
     return (
         f"{member.name} knows {other.name} with another store: its directory was emptied or replaced, and a "
-        f"new store must not vote under an old name; {_NO_ADMISSION}"
+        f"new store must not vote under an old name; {_JOIN_ADVICE}"
     )
 
 
-def _difference(one: Statement, other: Statement) -> str:
+def _describe_option_conflict(statement: BootstrapStatement, other: BootstrapStatement) -> str:
     """Returns a message about the first start option on which two nodes differ; empty if they agree. Both
     nodes produce the same message."""
-    first, second = sorted((one, other))
+    first, second = sorted((statement, other))
     for flag, left, right in (
-        ("--cluster", _cluster_text(first.cluster), _cluster_text(second.cluster)),
-        ("--groups", groups_text(first.groups), groups_text(second.groups)),
+        ("--cluster", _format_cluster_option(first.cluster), _format_cluster_option(second.cluster)),
+        ("--groups", format_groups_option(first.groups), format_groups_option(second.groups)),
         ("--replicas", first.replicas, second.replicas),
-        ("--leaders", leaders_text(first.together), leaders_text(second.together)),
+        ("--leaders", format_leaders_option(first.together), format_leaders_option(second.together)),
         ("--ordering", first.ordering, second.ordering),
     ):
         if left != right:
@@ -272,26 +281,26 @@ def _difference(one: Statement, other: Statement) -> str:
     return ""
 
 
-def groups_text(groups: int) -> str:
+def format_groups_option(groups: int) -> str:
     """Formats a number of groups as the value of ``--groups``."""
     return "auto" if groups == GROUPS_AUTO else str(groups)
 
 
-def leaders_text(together: bool) -> str:
+def format_leaders_option(together: bool) -> str:
     """Returns the value of ``--leaders``: ``together`` or ``spread``."""
     return "together" if together else "spread"
 
 
-def _cluster_text(cluster: tuple[tuple[str, str], ...]) -> str:
+def _format_cluster_option(cluster: tuple[tuple[str, str], ...]) -> str:
     return ",".join(f"{name}={address}" for name, address in cluster)
 
 
-def _two_clusters(mine: Statement, theirs: Statement) -> Compatibility:
+def _reject_other_cluster(mine: BootstrapStatement, theirs: BootstrapStatement) -> Compatibility:
     first, second = sorted((mine.name, theirs.name))
     return Compatibility(False, False, f"{first} and {second} belong to different clusters")
 
 
-def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
+def _reject_conflicting_sets(mine: BootstrapStatement, theirs: BootstrapStatement) -> Compatibility:
     """Returns the result for two nodes that have recorded different store ids for the initial members: both
     must stop. Neither list can form a cluster, because each needs the node that has announced the other
     list."""
@@ -303,23 +312,23 @@ def _two_sets(mine: Statement, theirs: Statement) -> Compatibility:
     return Compatibility(True, True, reason)
 
 
-class Founder:
+class Bootstrapper:
     """The bootstrap state of one initial member. It collects the other members' store ids, and decides when
     the cluster has formed."""
 
-    def __init__(self, started: Started, record: FoundingRecord, *, formed: bool) -> None:
+    def __init__(self, options: StartOptions, record: FoundingRecord, *, formed: bool) -> None:
         """``formed`` says whether the store has a replica of group 0. Raises :class:`ListMismatch` if the
-        store was set up with other nodes than ``started`` lists, and :class:`StoreDamaged` if the cluster has
+        store was set up with other nodes than ``options`` lists, and :class:`StoreDamaged` if the cluster has
         formed but the record of the initial members is missing."""
-        self._started: Final = started
+        self._options: Final = options
         self._record: Final = record
-        self._names: Final = tuple(name for name, _ in started.cluster)
-        self._stores: dict[str, bytes] = {started.name: record.store_id}
+        self._names: Final = tuple(name for name, _ in options.cluster)
+        self._stores: dict[str, bytes] = {options.name: record.store_id}
         """Store ids of the connected nodes."""
-        self._clients: dict[str, str] = {started.name: started.client_address}
-        self._announced: dict[str, FoundingSet] = {}
+        self._clients: dict[str, str] = {options.name: options.client_address}
+        self._announced_sets: dict[str, FoundingSet] = {}
         """The initial members' names and store ids, as each peer has announced them, by the peer's name."""
-        self.levels: Final = {started.name: OWN_LEVELS}
+        self.levels: Final = {options.name: OWN_LEVELS}
         """The feature levels that each node supports, by name, for the nodes that have connected so far."""
         self.formed = formed
         """Whether the cluster has formed, as far as this node knows."""
@@ -329,13 +338,13 @@ class Founder:
         self.cluster_id: Final = b""
         """Always empty, because initial members learn the cluster's id from group 0."""
         if formed and record.founding is None:
-            raise StoreDamaged(f"{started.data} has a replica of group 0, but no record of the founding")
+            raise StoreDamaged(f"{options.data} has a replica of group 0, but no record of the founding")
         if record.founding is not None and tuple(sorted(record.founding)) != self._names:
             raise ListMismatch(
-                f"{started.data} was founded with nodes {', '.join(sorted(record.founding))}; "
+                f"{options.data} was founded with nodes {', '.join(sorted(record.founding))}; "
                 f"--cluster lists {', '.join(self._names)}"
             )
-        self._advance()
+        self._try_to_form()
 
     @property
     def founding_set(self) -> FoundingSet:
@@ -343,51 +352,51 @@ class Founder:
         stores = self._record.founding
         return () if stores is None else tuple(sorted(stores.items()))
 
-    def statement(self, age_ms: int) -> Statement:
+    def statement(self, age_ms: int) -> BootstrapStatement:
         """Returns this node's current options and bootstrap state, to send to peers. ``age_ms`` is the time
         since the node started."""
-        started = self._started
-        return Statement(
-            started.name,
+        options = self._options
+        return BootstrapStatement(
+            options.name,
             self._record.store_id,
-            started.client_address,
-            started.peer_address,
-            cluster=started.cluster,
-            groups=started.groups,
-            replicas=started.replicas,
+            options.client_address,
+            options.peer_address,
+            cluster=options.cluster,
+            groups=options.groups,
+            replicas=options.replicas,
             founding_set=self.founding_set,
             formed=self.formed,
             clients=tuple(sorted(self._clients.items())),
             age_ms=age_ms,
-            together=started.together,
-            ordering=started.ordering,
+            together=options.together,
+            ordering=options.ordering,
         )
 
-    def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
+    def compare(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
         """Returns whether this node can work with the peer that sent ``theirs``. Does not change any
         state."""
-        return compare(self.statement(age_ms), theirs)
+        return check_compatibility(self.statement(age_ms), theirs)
 
-    def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
+    def receive(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
         """Processes a connected peer's options and bootstrap state, and returns whether the two nodes can
         work together. Blocks for a disk sync if this node now knows the store ids of all initial members, and
         records them."""
         result = self.compare(theirs, age_ms)
-        if not result.accepted:
+        if not result.is_compatible:
             return result
         for name, address in (*theirs.clients, (theirs.name, theirs.client_address)):
-            if name in self._names and name != self._started.name:
+            if name in self._names and name != self._options.name:
                 self._clients[name] = address
         if theirs.founding_set:
-            self._announced[theirs.name] = theirs.founding_set
+            self._announced_sets[theirs.name] = theirs.founding_set
             if not self.founding_set:
                 # The peer has heard from all nodes, so adopt its list of store ids. If this node collected a
                 # different list by itself, neither list could form a cluster.
                 self._record_set(dict(theirs.founding_set))
         self._stores[theirs.name] = theirs.store_id
         if theirs.formed:
-            self._form()
-        self._advance()
+            self._mark_formed()
+        self._try_to_form()
         return result
 
     def disconnected(self, name: str) -> None:
@@ -395,57 +404,57 @@ class Founder:
         The list of initial members that it has announced stays valid."""
         self._stores.pop(name, None)
 
-    def founding(self) -> InitialCluster:
+    def build_initial_cluster(self) -> InitialCluster:
         """Returns the nodes and options of the new cluster. Call it only after the cluster has formed."""
         stores = dict(self.founding_set)
         if not self.formed:
             raise InvariantViolation("the cluster has not formed")
-        peers = dict(self._started.cluster)
+        peer_addresses = dict(self._options.cluster)
         nodes = tuple(
-            NodeInfo(NodeId(number), name, self._clients.get(name, ""), peers[name], stores[name])
+            NodeInfo(NodeId(number), name, self._clients.get(name, ""), peer_addresses[name], stores[name])
             for number, name in enumerate(self._names, start=1)
         )
-        highest = [self.levels[name].highest for name in self._names if name in self.levels]
-        level = min(highest) if len(highest) == len(nodes) else LEVEL_UNKNOWN
-        started = self._started
-        grows = started.groups == GROUPS_AUTO
-        groups = len(nodes) * started.processes if grows else started.groups
+        highest_levels = [self.levels[name].highest for name in self._names if name in self.levels]
+        level = min(highest_levels) if len(highest_levels) == len(nodes) else LEVEL_UNKNOWN
+        options = self._options
+        grows = options.groups == GROUPS_AUTO
+        groups = len(nodes) * options.processes if grows else options.groups
         return InitialCluster(
             nodes,
             groups,
-            started.replicas,
-            started.together,
+            options.replicas,
+            options.together,
             level=level,
-            ordering=started.ordering,
+            ordering=options.ordering,
             grows=grows,
         )
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
         """The id of an initial member, by its name and store; 0 for any other node."""
-        founders = self.founding_set
-        found = (name, store_id)
-        return NodeId(founders.index(found) + 1 if found in founders else 0)
+        initial_members = self.founding_set
+        member = (name, store_id)
+        return NodeId(initial_members.index(member) + 1 if member in initial_members else 0)
 
-    def _advance(self) -> None:
+    def _try_to_form(self) -> None:
         if not self.founding_set and all(name in self._stores for name in self._names):
             self._record_set({name: self._stores[name] for name in self._names})
-        mine = self.founding_set
-        others = (name for name in self._names if name != self._started.name)
-        if mine and all(self._announced.get(name) == mine for name in others):
-            self._form()
+        own_set = self.founding_set
+        others = (name for name in self._names if name != self._options.name)
+        if own_set and all(self._announced_sets.get(name) == own_set for name in others):
+            self._mark_formed()
 
     def _record_set(self, stores: dict[str, bytes]) -> None:
         self._record.record_founding(stores)
         self.changes += 1
 
-    def _form(self) -> None:
+    def _mark_formed(self) -> None:
         if not self.formed:
             self.formed = True
             self.changes += 1
 
 
-class Joined:
-    """Takes the place of :class:`Founder` on a node that joined the cluster after the bootstrap."""
+class JoinedMember:
+    """Takes the place of :class:`Bootstrapper` on a node that joined the cluster after the bootstrap."""
 
     def __init__(
         self, name: str, store_id: bytes, client_address: str, peer_address: str, cluster_id: bytes
@@ -454,7 +463,7 @@ class Joined:
         self.changes: Final = 0
         self.levels: Final[dict[str, Levels]] = {}
         self.cluster_id: Final = cluster_id
-        self._statement: Final = Statement(
+        self._statement: Final = BootstrapStatement(
             name,
             store_id,
             client_address,
@@ -468,21 +477,21 @@ class Joined:
             age_ms=0,
         )
 
-    def statement(self, age_ms: int) -> Statement:
+    def statement(self, age_ms: int) -> BootstrapStatement:
         """Returns this node's addresses and bootstrap state, to send to peers. ``age_ms`` is the time since
         the node started."""
         return self._statement._replace(age_ms=age_ms)
 
-    def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
+    def compare(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
         """Refuses a peer that does not know the cluster's id yet. Only an initial member can decide whether
         such a peer belongs to the cluster."""
-        mine = self._statement.name
+        own_name = self._statement.name
         return Compatibility(
-            False, False, f"{mine} joined the cluster later and cannot help {theirs.name} to find it"
+            False, False, f"{own_name} joined the cluster later and cannot help {theirs.name} to find it"
         )
 
-    def receive(self, theirs: Statement, age_ms: int) -> Compatibility:
-        """Refuses a peer that does not know the cluster's id yet, as :meth:`compare` does."""
+    def receive(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
+        """Refuses a peer that does not know the cluster's id yet, as :meth:`check_compatibility` does."""
         return self.compare(theirs, age_ms)
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:

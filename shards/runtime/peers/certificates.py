@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from quorate.router.links.dialing import plain_reason
+from quorate.router.links.dialing import format_os_error
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import Network, NetworkStream, Transfer
 from quorate.router.links.tlslink import TlsTransfer, accept_secured
@@ -24,8 +24,8 @@ from quorate.shards.engine.access.audit import Audit, Caller, Outcome
 from quorate.shards.logs import log
 from quorate.shards.runtime.peers.handshake import AUDITED_PORT, Hello, encode_disconnect
 from quorate.shards.runtime.peers.link import PeerLink
-from quorate.shards.runtime.peers.proof import Proof
-from quorate.shards.runtime.process.certificate import objection_to_peer
+from quorate.shards.runtime.peers.proof import VerifiedCertificate
+from quorate.shards.runtime.process.certificate import find_peer_cert_error
 from quorate.shards.runtime.process.faults import keep_running
 
 
@@ -49,9 +49,9 @@ class PeerCertificates:
         self._probe_s: Final = probe_s
         self._connected: Final = connected
         self._probe: Final = probe
-        self._secured: Final[dict[SocketLink, TlsSession]] = {}
+        self._tls_sessions: Final[dict[SocketLink, TlsSession]] = {}
         """The TLS session of each connection that uses TLS."""
-        self._proofs: Final[dict[SocketLink, Proof]] = {}
+        self._proofs: Final[dict[SocketLink, VerifiedCertificate]] = {}
         """The most recently verified certificate for each TLS connection that is up."""
 
     async def accept(
@@ -64,7 +64,7 @@ class PeerCertificates:
         def check(certificate: Certificate | None) -> str | None:
             nonlocal caller
             caller = Caller(host, "" if certificate is None else certificate.name)
-            return objection_to_peer(certificate)
+            return find_peer_cert_error(certificate)
 
         try:
             transfer = await accept_secured(
@@ -72,7 +72,7 @@ class PeerCertificates:
             )
         except TlsFailed as error:
             if str(error) != CLOSED_EARLY:
-                self._audit.note(caller, "connect", AUDITED_PORT, Outcome.REFUSED, plain_reason(error))
+                self._audit.note(caller, "connect", AUDITED_PORT, Outcome.REFUSED, format_os_error(error))
             raise
         if isinstance(transfer, TlsTransfer):
             transfer.session.trust()  # The handshake has verified that the peer has a node's certificate.
@@ -81,55 +81,57 @@ class PeerCertificates:
     def add(self, link: SocketLink, transfer: Transfer) -> None:
         """Tracks a new connection, if it uses TLS."""
         if isinstance(transfer, TlsTransfer):
-            self._secured[link] = transfer.session
+            self._tls_sessions[link] = transfer.session
 
     def is_secured(self, link: SocketLink) -> bool:
         """Whether the connection uses TLS."""
-        return link in self._secured
+        return link in self._tls_sessions
 
-    def link_up(self, link: SocketLink, boot_id: bytes) -> None:
+    def on_link_up(self, link: SocketLink, boot_id: bytes) -> None:
         """Starts monitoring the peer's certificate on a connection that has come up. ``boot_id`` identifies
         the peer's process."""
-        if link in self._secured:
-            self._proofs[link] = Proof(self._secured[link], boot_id)
+        if link in self._tls_sessions:
+            self._proofs[link] = VerifiedCertificate(self._tls_sessions[link], boot_id)
 
     def forget(self, link: SocketLink) -> None:
         """Stops tracking a connection. Call it when the connection has ended."""
-        self._secured.pop(link, None)
+        self._tls_sessions.pop(link, None)
         self._proofs.pop(link, None)
 
     def drop_revoked(self) -> None:
         """Closes the connections whose certificates have been revoked since their handshake."""
-        for link, session in list(self._secured.items()):
+        for link, session in list(self._tls_sessions.items()):
             proof = self._proofs.get(link)
             if session.is_revoked or (proof is not None and proof.session.is_revoked):
                 log.warning("peer connection closed", reason=NODE_REVOKED)
                 link.close()
 
-    def review(self, peer: PeerLink, nursery: trio.Nursery) -> None:
+    def recheck_peer(self, peer: PeerLink, nursery: trio.Nursery) -> None:
         """Starts a new TLS handshake with a peer if its certificate must be verified again. Closes the
         connection if the peer has had no trusted certificate for too long."""
         proof = self._proofs.get(peer.link)
         if proof is None:
             return
-        lapse = proof.lapse
-        proof.lapsed_beats = proof.lapsed_beats + 1 if lapse else 0
-        if proof.lapsed_beats > self._lapsed_beats_max:
-            self._distrust(peer, lapse)
-        elif proof.is_due and not proof.is_probing:
+        distrust_reason = proof.distrust_reason
+        proof.untrusted_ticks = proof.untrusted_ticks + 1 if distrust_reason else 0
+        if proof.untrusted_ticks > self._lapsed_beats_max:
+            self._close_untrusted(peer, distrust_reason)
+        elif proof.needs_recheck and not proof.is_probing:
             proof.is_probing = True
-            nursery.start_soon(keep_running, f"probing {peer.name}", self._ask_for_proof, peer.name, proof)
+            nursery.start_soon(
+                keep_running, f"probing {peer.name}", self._probe_certificate, peer.name, proof
+            )
 
-    async def _ask_for_proof(self, name: str, proof: Proof) -> None:
+    async def _probe_certificate(self, name: str, proof: VerifiedCertificate) -> None:
         await self._probe(name)
-        if proof.is_due:
+        if proof.needs_recheck:
             await trio.sleep(self._probe_s)
         proof.is_probing = False
 
-    def take_proof(self, probe: SocketLink, theirs: Hello) -> None:
+    def adopt_probe_certificate(self, probe: SocketLink, theirs: Hello) -> None:
         """Applies the certificate that a peer showed on a probe connection to the established connection to
         the same peer process."""
-        peer, session = self._connected.get(theirs.name), self._secured.get(probe)
+        peer, session = self._connected.get(theirs.name), self._tls_sessions.get(probe)
         proof = None if peer is None else self._proofs.get(peer.link)
         if proof is not None and session is not None and proof.boot_id == theirs.boot_id:
             proof.take(session)
@@ -138,9 +140,9 @@ class PeerCertificates:
         """Closes the connection to a peer if a probe has failed because either node's certificate is
         revoked."""
         if reason in (REVOKED, NODE_REVOKED) and name in self._connected:
-            self._distrust(self._connected[name], reason)
+            self._close_untrusted(self._connected[name], reason)
 
     @staticmethod
-    def _distrust(peer: PeerLink, reason: str) -> None:
+    def _close_untrusted(peer: PeerLink, reason: str) -> None:
         log.warning("peer connection closed", peer=peer.name, reason=reason)
         peer.end(reason)

@@ -13,18 +13,18 @@ from typing import Final
 
 import trio
 
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.primitives.errors import ProtocolError
-from quorate.router.links.dialing import NO_ANSWER, plain_reason
+from quorate.router.links.dialing import NO_ANSWER, format_os_error
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import Network
 from quorate.router.links.tlslink import dial_secured
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.logs import log
-from quorate.shards.replica.messages.wire import PeerFrameKind, frame
+from quorate.shards.replica.messages.wire import PeerFrameKind, encode_peer_frame
 from quorate.shards.runtime.peers.handshake import (
     FOUNDING_BYTES_MAX,
-    HANDSHAKE_S,
+    HANDSHAKE_TIMEOUT_S,
     Hello,
     Refusal,
     RefusalCode,
@@ -32,109 +32,113 @@ from quorate.shards.runtime.peers.handshake import (
     decode_refused,
     encode_hello,
 )
-from quorate.shards.runtime.peers.link import Frames
+from quorate.shards.runtime.peers.link import FrameReader
 from quorate.shards.runtime.peers.membership import (
     Admission,
     JoinRequest,
     decode_admission,
-    encode_request,
-    objection_to_asking,
+    encode_join_request,
+    find_old_member_refusal,
 )
-from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, address_text
+from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, format_host_port
 
-CONNECT_S: Final = 2.0
+CONNECT_TIMEOUT_S: Final = 2.0
 PAUSE_S_MAX: Final = 1.0
 RETRY_S: Final = 0.1
-_OLDER_RELEASE: Final = "unknown purpose"
+_OLD_RELEASE_REFUSAL: Final = "unknown purpose"
 """This text appears in the refusal from a release that is too old to admit nodes."""
-Request = Callable[[Hello], JoinRequest]
+JoinRequestBuilder = Callable[[Hello], JoinRequest]
 """A function that builds the join request for a member, given that member's WELCOME. It may raise
 :class:`StartError`."""
-Met = Callable[[Hello, Address], object]
+WelcomeCallback = Callable[[Hello, Address], object]
 
 
 async def ask_to_join(
     network: Network,
     members: Sequence[Address],
     hello: Hello,
-    request: Request,
+    build_request: JoinRequestBuilder,
     random: Random,
     *,
     insist: bool,
     credentials: Credentials | None = None,
-    met: Met = lambda theirs, address: None,
+    met: WelcomeCallback = lambda theirs, address: None,
 ) -> Admission | None:
     """Asks the ``members`` in turn to admit this node, and returns the admission. With ``insist``, it retries
     until a member admits or refuses the node; otherwise it returns None if none does. Raises
     :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if the cluster has removed
     the node. ``met`` is called with the WELCOME of each member that answers, even if that member knows no
     leader."""
-    pauses = Pauses(RETRY_S, PAUSE_S_MAX)
-    logged: set[str] = set()
+    pauses = RetryDelays(RETRY_S, PAUSE_S_MAX)
+    logged_reasons: set[str] = set()
     while True:
         for address in members:
-            reply = await _ask(network, address, hello, request, credentials=credentials, met=met)
+            reply = await _ask_member(
+                network, address, hello, build_request, credentials=credentials, met=met
+            )
             if isinstance(reply, Admission):
                 return reply
-            text = f"{address_text(address)}: {reply.text}"
+            text = f"{format_host_port(address)}: {reply.text}"
             if reply.code == RefusalCode.REMOVED:
                 raise NodeRemoved(reply.text)
             if reply.code != RefusalCode.DISCONNECT:
                 raise StartError(f"this node cannot join: {reply.text}")
-            if insist and text not in logged:
-                logged.add(text)
+            if insist and text not in logged_reasons:
+                logged_reasons.add(text)
                 log.warning("cannot join yet", reason=text)
         if not insist:
             return None
         await trio.sleep(pauses.next_s() * random.uniform(0.5, 1.0))
 
 
-async def _ask(
+async def _ask_member(
     network: Network,
     address: Address,
     hello: Hello,
-    request: Request,
+    build_request: JoinRequestBuilder,
     *,
     credentials: Credentials | None,
-    met: Met,
+    met: WelcomeCallback,
 ) -> Admission | Refusal:
     """Asks one member to admit this node. Returns the admission or the member's refusal. If the member does
     not answer, returns a refusal that says why."""
     reply: Admission | Refusal = Refusal(RefusalCode.DISCONNECT, NO_ANSWER)
-    found = None
-    with trio.move_on_after(CONNECT_S + (HANDSHAKE_S if credentials else 0)):
+    connection = None
+    with trio.move_on_after(CONNECT_TIMEOUT_S + (HANDSHAKE_TIMEOUT_S if credentials else 0)):
         try:
-            found = await dial_secured(partial(network.dial, *address), network, credentials, address[0])
+            connection = await dial_secured(partial(network.dial, *address), network, credentials, address[0])
         except OSError as error:
-            reply = Refusal(RefusalCode.DISCONNECT, plain_reason(error))
-    if found is None:
+            reply = Refusal(RefusalCode.DISCONNECT, format_os_error(error))
+    if connection is None:
         return reply
-    link = SocketLink(*found)
+    link = SocketLink(*connection)
     try:
-        with trio.move_on_after(HANDSHAKE_S):
+        with trio.move_on_after(HANDSHAKE_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(link.run)
-                reply = await _converse(link, hello, request, lambda theirs: met(theirs, address))
+                reply = await _exchange_join_frames(
+                    link, hello, build_request, lambda theirs: met(theirs, address)
+                )
                 nursery.cancel_scope.cancel()
     finally:
         link.close()
     return reply
 
 
-async def _converse(
-    link: SocketLink, hello: Hello, request: Request, met: Callable[[Hello], object]
+async def _exchange_join_frames(
+    link: SocketLink, hello: Hello, build_request: JoinRequestBuilder, on_welcome: Callable[[Hello], object]
 ) -> Admission | Refusal:
-    frames = Frames(link)
+    frames = FrameReader(link)
     try:
         link.send(encode_hello(PeerFrameKind.HELLO, hello))
         kind, payload = await frames.next()
         if kind == PeerFrameKind.WELCOME:
             theirs = decode_hello(payload)
-            met(theirs)
-            if (objection := objection_to_asking(hello, theirs)) is not None:
+            on_welcome(theirs)
+            if (objection := find_old_member_refusal(hello, theirs)) is not None:
                 return objection
-            frames.allow(FOUNDING_BYTES_MAX)
-            link.send(frame(PeerFrameKind.JOIN, encode_request(request(theirs))))
+            frames.set_size_limit(FOUNDING_BYTES_MAX)
+            link.send(encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(build_request(theirs))))
             kind, payload = await frames.next()
             if kind == PeerFrameKind.ADMITTED:
                 return decode_admission(payload)
@@ -148,7 +152,7 @@ async def _converse(
     except ProtocolError as error:
         text = f"this is no port for nodes: give the address of --peer, not that of --listen ({error})"
         return Refusal(RefusalCode.DISCONNECT, text)
-    if _OLDER_RELEASE in refusal.text:
+    if _OLD_RELEASE_REFUSAL in refusal.text:
         text = "the cluster runs a release that cannot admit nodes: upgrade it first"
         return Refusal(RefusalCode.STOP, text)
     return refusal

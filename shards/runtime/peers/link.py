@@ -12,20 +12,20 @@ from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.links.link import SocketLink
 from quorate.router.wire.frames import Splitter
 from quorate.shards.replica.messages.congestion import CONGESTED_BYTES
-from quorate.shards.replica.messages.wire import PIECE_HEADER, PeerFrameKind, frame
+from quorate.shards.replica.messages.wire import PIECE_HEADER, PeerFrameKind, encode_peer_frame
 from quorate.shards.runtime.peers.handshake import HELLO_BYTES_MAX
 from quorate.shards.runtime.peers.queue import QUEUED_BYTES_MAX, TURN_BYTES_MIN, PeerQueue
 from quorate.shards.runtime.peers.window import Window
 
-_PING: Final = frame(PeerFrameKind.PING, b"")
+_PING: Final = encode_peer_frame(PeerFrameKind.PING, b"")
 _RECEIPT_BYTES: Final = 8
 _QUIET_BYTES: Final = 16 << 10
 """A connection that carries fewer bytes than this between two keepalive ticks counts as idle: no data is
 queued in its network buffers."""
-_MEASURE_BEATS: Final = 10
+_RTT_INTERVAL_TICKS: Final = 10
 
 
-class Pieces:
+class SectionAssembler:
     """Reassembles the large sections (messages between nodes) that a peer sends in several PIECE frames."""
 
     __slots__ = ("_bytes", "_sections")
@@ -61,42 +61,47 @@ class PeerLink:
 
     __slots__ = (
         "_carried_bytes",
-        "_congested",
         "_is_congested",
-        "_measures_in",
+        "_on_congestion",
+        "_ticks_until_measure",
         "backlog",
-        "ended",
+        "close_reason",
         "link",
         "name",
         "pieces",
         "queue",
         "received_bytes",
         "sends",
-        "silent_beats",
+        "silent_ticks",
     )
 
     def __init__(
-        self, name: str, link: SocketLink, congested: Callable[[str, bool], object], *, is_paced: bool = False
+        self,
+        name: str,
+        link: SocketLink,
+        on_congestion: Callable[[str, bool], object],
+        *,
+        is_paced: bool = False,
     ) -> None:
-        """``congested`` is called with the peer's name and True when too many answers are queued for the
+        """``on_congestion`` is called with the peer's name and True when too many answers are queued for the
         peer, and with False when the queue has drained. ``is_paced`` says whether the peer supports flow
         control, the feature ``PACING``."""
-        self._congested: Final = congested
+        self._on_congestion: Final = on_congestion
         self._is_congested = False
         self.name: Final = name
         self.link: Final = link
         self.queue: Final = PeerQueue(link, Window(trio.current_time) if is_paced else None)
-        self.pieces: Final = Pieces()
+        self.pieces: Final = SectionAssembler()
         self.backlog = trio.Event()
         """An event that is set when the send queue is waiting for the socket to accept more data."""
-        self.ended = ""
+        self.close_reason = ""
         """The reason why the connection is being closed; empty while it is open."""
         self.received_bytes = 0
         self._carried_bytes = 0
-        self._measures_in = 0
+        self._ticks_until_measure = 0
         """The number of keepalive ticks until the round-trip time is measured again."""
         self.sends = 0
-        self.silent_beats = 0
+        self.silent_ticks = 0
 
     def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
         """Sends the sections (encoded messages) of one engine round, given as (priority, data). Queues the
@@ -104,18 +109,20 @@ class PeerLink:
         self.queue.put(sections)
         self._check_queue()
 
-    def marked(self) -> None:
+    def on_mark(self) -> None:
         """Answers the peer's MARK frame with a RECEIPT, which acknowledges all earlier frames."""
         window = self.queue.window
         round_trip_us = 0 if window is None else window.round_trip_us
-        self.link.send(frame(PeerFrameKind.RECEIPT, round_trip_us.to_bytes(_RECEIPT_BYTES, "big")))
+        self.link.send(
+            encode_peer_frame(PeerFrameKind.RECEIPT, round_trip_us.to_bytes(_RECEIPT_BYTES, "big"))
+        )
 
-    def confirmed(self, payload: bytes) -> None:
+    def on_receipt(self, payload: bytes) -> None:
         """Handles a RECEIPT frame, which frees space in the flow control window, and sends queued data.
         Raises :class:`ProtocolError` if the frame is malformed or unexpected."""
         if len(payload) != _RECEIPT_BYTES:
             raise ProtocolError(f"a RECEIPT of {len(payload)} bytes")
-        self.queue.confirmed(int.from_bytes(payload, "big"))
+        self.queue.on_receipt(int.from_bytes(payload, "big"))
         if not self.queue.is_empty:
             self.queue.pump()
             self._check_queue()
@@ -127,17 +134,17 @@ class PeerLink:
             if self.queue.is_overflowing:
                 self.end("it does not read its input")
         if self._is_congested or self.queue.answer_bytes:
-            self._tell_congestion()
+            self._report_congestion()
 
-    def _tell_congestion(self) -> None:
+    def _report_congestion(self) -> None:
         limit = CONGESTED_BYTES // 4 if self._is_congested else CONGESTED_BYTES
         if (self.queue.answer_bytes > limit) is not self._is_congested and not self.link.is_lost:
             self._is_congested = not self._is_congested
-            self._congested(self.name, self._is_congested)
+            self._on_congestion(self.name, self._is_congested)
 
     def end(self, reason: str) -> None:
         """Closes the connection, which ends its task."""
-        self.ended = self.ended or reason
+        self.close_reason = self.close_reason or reason
         self.link.close()
 
     @trio.lowlevel.enable_ki_protection
@@ -145,35 +152,35 @@ class PeerLink:
         """Sends queued data whenever the socket can take more, until the connection is lost."""
         while not self.link.is_lost:
             await self.backlog.wait()
-            await self.link.drained()
+            await self.link.wait_drained()
             self.backlog = trio.Event()
             self.queue.pump()
             self._check_queue()
 
-    def retime(self, patience: float) -> None:
-        """Adapts flow control to the cluster's election timeout. ``patience`` is the ratio of that timeout to
-        the default."""
+    def set_timeout_scale(self, timeout_scale: float) -> None:
+        """Adapts flow control to the cluster's election timeout. ``timeout_scale`` is the ratio of that
+        timeout to the default."""
         if self.queue.window is not None:
-            self.queue.window.patience = patience
+            self.queue.window.timeout_scale = timeout_scale
 
-    def beat(self, silent_beats_max: int) -> None:
+    def on_tick(self, silent_ticks_max: int) -> None:
         """Runs at every keepalive tick. Sends PING if nothing was sent since the previous tick, and closes
-        the connection if nothing has arrived for ``silent_beats_max`` ticks."""
+        the connection if nothing has arrived for ``silent_ticks_max`` ticks."""
         counts = self.link.statistics()
         window, carried_bytes = self.queue.window, counts.sent_bytes + counts.received_bytes
         if window is not None:
-            window.refresh()
-            self._measures_in -= 1
-            if self._measures_in <= 0 and carried_bytes - self._carried_bytes < _QUIET_BYTES:
-                self._measures_in = _MEASURE_BEATS
-                self.queue.measure()
+            window.shrink_to_recent_rate()
+            self._ticks_until_measure -= 1
+            if self._ticks_until_measure <= 0 and carried_bytes - self._carried_bytes < _QUIET_BYTES:
+                self._ticks_until_measure = _RTT_INTERVAL_TICKS
+                self.queue.measure_round_trip()
         self._carried_bytes = carried_bytes
         if counts.received_bytes != self.received_bytes:
             self.received_bytes = counts.received_bytes
-            self.silent_beats = 0
+            self.silent_ticks = 0
         else:
-            self.silent_beats += 1
-            if self.silent_beats >= silent_beats_max:
+            self.silent_ticks += 1
+            if self.silent_ticks >= silent_ticks_max:
                 self.end("it is silent")
                 return
         if counts.sends == self.sends and not self.link.queued_bytes:
@@ -182,7 +189,7 @@ class PeerLink:
         self.sends = counts.sends
 
 
-class Frames:
+class FrameReader:
     """Splits the bytes that arrive on a connection into frames."""
 
     __slots__ = ("_link", "_splitter")
@@ -191,31 +198,31 @@ class Frames:
         self._link = link
         self._splitter = Splitter(HELLO_BYTES_MAX)
 
-    def allow(self, frame_bytes_max: int) -> None:
+    def set_size_limit(self, frame_bytes_max: int) -> None:
         """Sets the maximum size of an incoming frame."""
         self._splitter.frame_bytes_max = frame_bytes_max
 
     async def next(self) -> tuple[int, bytes]:
         """Waits for the next frame, and returns (kind, payload). Raises ``LinkLost`` and
         ``ProtocolError``."""
-        while (found := self._splitter.pop()) is None:
+        while (next_frame := self._splitter.pop()) is None:
             self._splitter.push(await self._link.receive())
-        return found
+        return next_frame
 
-    async def receive_into(self, take: Callable[[int, bytes], None]) -> NoReturn:
-        """Calls ``take`` with each frame from now on. Raises ``LinkLost``, ``ProtocolError`` and the errors
-        of ``take``."""
+    async def receive_into(self, on_frame: Callable[[int, bytes], None]) -> NoReturn:
+        """Calls ``on_frame`` with each frame from now on. Raises ``LinkLost``, ``ProtocolError`` and the
+        errors of ``on_frame``."""
         splitter = self._splitter
 
-        def take_all() -> None:
-            while (found := splitter.pop()) is not None:
-                take(*found)
+        def deliver_frames() -> None:
+            while (next_frame := splitter.pop()) is not None:
+                on_frame(*next_frame)
 
-        def arrived(data: bytes) -> bool:
+        def on_data(data: bytes) -> bool:
             splitter.push(data)
-            take_all()
+            deliver_frames()
             return True
 
-        take_all()
+        deliver_frames()
         while True:
-            await self._link.receive_into(arrived)
+            await self._link.receive_into(on_data)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.shards.runtime.peers.bootstrap import Statement
+from quorate.shards.runtime.peers.bootstrap import BootstrapStatement
 from quorate.shards.runtime.peers.handshake import Hello, PeerRefused, Refusal
 from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 
 
-class Owner(Protocol):
+class ConnectionOwner(Protocol):
     """The node, as the multiplexer sees it; see :class:`quorate.shards.runtime.peers.peers.Peers`.
 
     :class:`PeerRefused` ends the connection. :class:`StartError` and :class:`NodeFailed` stop the node.
@@ -19,35 +19,35 @@ class Owner(Protocol):
     def formed(self) -> bool:
         """Whether this node's cluster has formed."""
 
-    def hello(self, purpose: int, expected: str) -> Hello:
-        """Builds this node's HELLO or WELCOME for the peer named ``expected``."""
+    def build_hello(self, purpose: int, peer_name: str) -> Hello:
+        """Builds this node's HELLO or WELCOME for the peer named ``peer_name``."""
 
-    def statement(self) -> bytes:
+    def build_founding_frame(self) -> bytes:
         """Encodes this node's options and bootstrap state as a FOUNDING frame."""
 
-    def check(self, hello: Hello, theirs: Statement) -> None:
+    def check(self, hello: Hello, theirs: BootstrapStatement) -> None:
         """Raises :class:`PeerRefused` unless the two nodes can work together."""
 
-    def refused(self, refusal: Refusal) -> PeerRefused:
+    def on_refused(self, refusal: Refusal) -> PeerRefused:
         """Handles a refusal from another node of this cluster. Returns the error that the caller must
         raise."""
 
-    def peer_up(self, hello: Hello, theirs: Statement) -> None:
+    def on_peer_up(self, hello: Hello, theirs: BootstrapStatement) -> None:
         """Called when the connection to a peer is established. Raises :class:`PeerRefused` if this node does
         not accept the peer."""
 
-    def peer_statement(self, name: str, theirs: Statement) -> None:
+    def on_peer_statement(self, name: str, theirs: BootstrapStatement) -> None:
         """Called when a peer sends its changed bootstrap state. Raises :class:`PeerRefused` if this node no
         longer accepts the peer."""
 
-    def peer_sections(self, name: str, payload: bytes) -> None:
+    def on_peer_sections(self, name: str, payload: bytes) -> None:
         """Called with the payload of a frame of sections (encoded messages) from the peer ``name``."""
 
-    def peer_congested(self, name: str, is_congested: bool) -> None:
+    def on_peer_congestion(self, name: str, is_congested: bool) -> None:
         """Called with True when too many answers are queued for the peer ``name``, and with False when its
         queue has drained."""
 
-    def peer_down(self, name: str) -> None:
+    def on_peer_down(self, name: str) -> None:
         """Called when an established connection to the peer ``name`` has ended."""
 
     async def admit(self, hello: Hello, request: JoinRequest) -> Admission:

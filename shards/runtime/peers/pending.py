@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from quorate.router.addresses import counted_host
+from quorate.router.addresses import connection_count_key
 
 HANDSHAKES_MAX: Final = 64
 """The maximum number of incoming connections that may be in their handshake at once. A connection that has
@@ -30,18 +30,20 @@ class PendingHandshakes:
         """The host of each connection that is in its handshake, the oldest first."""
 
     @contextmanager
-    def counted(self, host: str) -> Iterator[None]:
+    def track(self, host: str) -> Iterator[None]:
         """Counts a connection from ``host`` while it is in its handshake. Raises :class:`Displaced` if the
         connection is evicted for a newer one. At the limit, the host with the most handshakes loses its
         oldest, so that one host cannot lock out the others."""
         if len(self._handshakes) >= HANDSHAKES_MAX:
             self._warn(f"more than {HANDSHAKES_MAX} connections are in their handshake")
-            ((busiest, _),) = Counter(self._handshakes.values()).most_common(1)
-            oldest = next(one for one, source in self._handshakes.items() if source == busiest)
-            del self._handshakes[oldest]
-            oldest.cancel()
+            ((busiest_host, _),) = Counter(self._handshakes.values()).most_common(1)
+            oldest_scope = next(
+                candidate for candidate, source in self._handshakes.items() if source == busiest_host
+            )
+            del self._handshakes[oldest_scope]
+            oldest_scope.cancel()
         with trio.CancelScope() as scope:
-            self._handshakes[scope] = counted_host(host)
+            self._handshakes[scope] = connection_count_key(host)
             try:
                 yield
             finally:

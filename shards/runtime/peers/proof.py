@@ -12,13 +12,13 @@ from typing import Final
 from quorate.router.tls.tlssession import TlsSession
 
 
-class Proof:
+class VerifiedCertificate:
     """A connected peer's certificate, from the latest TLS handshake with the peer's process."""
 
     def __init__(self, session: TlsSession, boot_id: bytes) -> None:
         self.boot_id: Final = boot_id
         self.is_probing = False
-        self.lapsed_beats = 0
+        self.untrusted_ticks = 0
         """The number of consecutive keepalive ticks for which the certificate has been untrusted."""
         self.take(session)
 
@@ -28,15 +28,15 @@ class Proof:
         self._authority = session.chain()[-1]
 
     @property
-    def lapse(self) -> str:
+    def distrust_reason(self) -> str:
         """The reason why the certificate is no longer trusted; empty while it is trusted. Expiry is ignored,
         because a missed renewal would otherwise close all connections at once, and all locks would be
         lost."""
-        if self.session.has_lost(self._authority):
+        if self.session.is_ca_removed(self._authority):
             return "the CA of its certificate was removed (tls-ca); create a new one with `quorate cert`"
         return ""
 
     @property
-    def is_due(self) -> bool:
+    def needs_recheck(self) -> bool:
         """Whether the certificate must be verified again, in a new TLS handshake with the peer."""
-        return self.session.is_outdated or bool(self.lapse)
+        return self.session.is_outdated or bool(self.distrust_reason)

@@ -27,7 +27,7 @@ from quorate.shards.replica.messages.wire import (
     PIECE_HEADER,
     PeerFrameKind,
     SectionKind,
-    frame,
+    encode_peer_frame,
     is_submission,
     lane_of,
 )
@@ -44,9 +44,9 @@ DROP_BYTES: Final = 16 << 20
 above three times this size those of all groups. Raft and NOPaxos send them again."""
 QUEUED_BYTES_MAX: Final = 64 << 20
 """The connection is closed when its send queue exceeds this size."""
-_BACKLOG_BYTES: Final = 64 << 10
-_URGENCY: Final = itemgetter(0)
-_MARK: Final = frame(PeerFrameKind.MARK, b"")
+_LANE_BACKLOG_BYTES: Final = 64 << 10
+_BY_PRIORITY: Final = itemgetter(0)
+_MARK: Final = encode_peer_frame(PeerFrameKind.MARK, b"")
 
 
 class Sink(Protocol):
@@ -88,14 +88,14 @@ class PeerQueue:
     connection fairly."""
 
     __slots__ = (
-        "_bytes",
         "_drop_bytes",
         "_dropped",
+        "_lane_order",
         "_lanes",
-        "_lanes_made",
+        "_last_lane_number",
+        "_queued_bytes",
         "_queued_bytes_max",
         "_sink",
-        "_turns",
         "_urgent",
         "answer_bytes",
         "window",
@@ -116,10 +116,10 @@ class PeerQueue:
         self._queued_bytes_max = queued_bytes_max
         self._urgent: deque[bytes] = deque()
         self._lanes: dict[bytes, _Lane] = {}
-        self._turns: deque[_Lane] = deque()
+        self._lane_order: deque[_Lane] = deque()
         """The lanes of ``_lanes`` in round-robin order, the next to send first. None of them is empty."""
-        self._lanes_made = 0
-        self._bytes = 0
+        self._last_lane_number = 0
+        self._queued_bytes = 0
         """The total size of the queued sections. A section counts until its last piece is sent, so this also
         bounds the partial sections that the peer buffers."""
         self._dropped = 0
@@ -129,31 +129,31 @@ class PeerQueue:
     @property
     def is_empty(self) -> bool:
         """Whether all queued data has been handed to the connection."""
-        return not self._bytes
+        return not self._queued_bytes
 
     @property
     def is_overflowing(self) -> bool:
         """Whether the queue exceeds its size limit. If so, the peer is not reading its input, and the
         connection must be closed."""
-        return self._bytes > self._queued_bytes_max
+        return self._queued_bytes > self._queued_bytes_max
 
     def put(self, sections: Sequence[tuple[int, bytes]]) -> None:
         """Adds the sections (encoded messages) of one engine round, given as (priority, data), and sends as
         much as the connection accepts."""
-        ordered = sorted(sections, key=_URGENCY) if len(sections) > 1 else sections
+        sorted_sections = sorted(sections, key=_BY_PRIORITY) if len(sections) > 1 else sections
         window = self.window
-        if not self._bytes and not self._sink.queued_bytes:
+        if not self._queued_bytes and not self._sink.queued_bytes:
             size = sum([len(data) for _, data in sections])
             if size <= FRAME_BYTES_TARGET and (window is None or size <= window.room):
                 header = HEADER.pack(size, PeerFrameKind.SECTIONS, 0, 0)
-                self._send(size, [header, *[data for _, data in ordered]])
+                self._send(size, [header, *[data for _, data in sorted_sections]])
                 return
-        for priority, data in ordered:
+        for priority, data in sorted_sections:
             if len(data) > PEER_FRAME_BYTES_MAX:
                 raise InvariantViolation(f"a section of {len(data)} bytes is too large for a frame")
             if priority == Priority.CONTROL:
                 self._urgent.append(data)
-                self._bytes += len(data)
+                self._queued_bytes += len(data)
             else:
                 self._enqueue(data)
         self.pump()
@@ -161,99 +161,103 @@ class PeerQueue:
     def _enqueue(self, data: bytes) -> None:
         key = lane_of(data)
         lane = self._lanes.get(key)
-        if self._bytes > self._drop_bytes and self._drops(data, 0 if lane is None else lane.size):
+        if self._queued_bytes > self._drop_bytes and self._should_drop(
+            data, 0 if lane is None else lane.size
+        ):
             self._dropped += 1
             return
         if lane is None:
-            self._lanes_made += 1
-            lane = self._lanes[key] = _Lane(key, self._lanes_made)
-            self._turns.append(lane)
+            self._last_lane_number += 1
+            lane = self._lanes[key] = _Lane(key, self._last_lane_number)
+            self._lane_order.append(lane)
         lane.sections.append(data)
         lane.size += len(data)
-        self._bytes += len(data)
+        self._queued_bytes += len(data)
         if data[0] == SectionKind.ANSWER:
             self.answer_bytes += len(data)
 
-    def _drops(self, data: bytes, lane_bytes: int) -> bool:
+    def _should_drop(self, data: bytes, lane_bytes: int) -> bool:
         """Whether to drop the encoded section ``data`` because the queue is too long. ``lane_bytes`` is the
         amount already queued for the same group."""
         if data[0] != SectionKind.RAFT:
             return False  # A lost operation or answer would leave a caller waiting forever.
-        if self._bytes > 3 * self._drop_bytes:
+        if self._queued_bytes > 3 * self._drop_bytes:
             return True
         # Keep NOPaxos submissions, because a leader replaces a sequencer that loses them.
-        return lane_bytes + len(data) > _BACKLOG_BYTES and not is_submission(data)
+        return lane_bytes + len(data) > _LANE_BACKLOG_BYTES and not is_submission(data)
 
-    def confirmed(self, round_trip_us: int) -> None:
+    def on_receipt(self, round_trip_us: int) -> None:
         """Handles a RECEIPT frame, which frees space in the flow control window. Raises
         :class:`ProtocolError` if no MARK was sent for it."""
         if self.window is None:
             raise ProtocolError("a RECEIPT without a MARK")
-        self.window.confirmed(round_trip_us)
+        self.window.on_receipt(round_trip_us)
 
-    def measure(self) -> None:
+    def measure_round_trip(self) -> None:
         """Sends a MARK frame to measure the round-trip time of an idle connection, if the peer supports such
         frames."""
-        if self.window is not None and self.window.measure():
+        if self.window is not None and self.window.start_measurement():
             self._sink.send(_MARK)
 
     def pump(self) -> None:
         """Sends frames, urgent sections first, as long as the connection and the window take them."""
         window = self.window
         if window is not None:
-            window.refresh()
-        while self._bytes and not self._sink.queued_bytes:
-            whole: list[bytes] = []
+            window.shrink_to_recent_rate()
+        while self._queued_bytes and not self._sink.queued_bytes:
+            whole_sections: list[bytes] = []
             pieces: list[bytes] = []
             size = 0
-            while self._urgent and (not whole or size + len(self._urgent[0]) <= FRAME_BYTES_TARGET):
-                whole.append(self._urgent.popleft())
-                size += len(whole[-1])
-            self._bytes -= size
+            while self._urgent and (not whole_sections or size + len(self._urgent[0]) <= FRAME_BYTES_TARGET):
+                whole_sections.append(self._urgent.popleft())
+                size += len(whole_sections[-1])
+            self._queued_bytes -= size
             room = FRAME_BYTES_TARGET if window is None else min(FRAME_BYTES_TARGET, window.step)
             if not self._urgent and size < room:
-                size += self._take_turns(room - size, whole, pieces)
+                size += self._fill_from_lanes(room - size, whole_sections, pieces)
             if not size:
-                if window is not None and window.unmarked:  # Only a RECEIPT opens the window again.
-                    window.marked()
+                if window is not None and window.unmarked_bytes:  # Only a RECEIPT opens the window again.
+                    window.record_mark()
                     self._sink.send(_MARK)
                 return
-            if whole:
-                whole.insert(0, HEADER.pack(sum([len(data) for data in whole]), PeerFrameKind.SECTIONS, 0, 0))
-            if not self._send(size, whole + pieces):
+            if whole_sections:
+                whole_sections.insert(
+                    0, HEADER.pack(sum([len(data) for data in whole_sections]), PeerFrameKind.SECTIONS, 0, 0)
+                )
+            if not self._send(size, whole_sections + pieces):
                 return
 
-    def _take_turns(self, room: int, whole: list[bytes], pieces: list[bytes]) -> int:
+    def _fill_from_lanes(self, room: int, whole_sections: list[bytes], pieces: list[bytes]) -> int:
         """Shares ``room`` bytes among the lanes in round-robin order, one turn each. Adds complete sections
-        to ``whole`` and PIECE frames to ``pieces``, and returns the number of bytes added. A piece ends its
-        lane's turn, because pieces are sent after the complete sections."""
-        turns = self._turns
+        to ``whole_sections`` and PIECE frames to ``pieces``, and returns the number of bytes added. A piece
+        ends its lane's turn, because pieces are sent after the complete sections."""
+        lanes = self._lane_order
         size = 0
-        for left in range(len(turns), 0, -1):
-            lane = turns[0]
-            share = max(TURN_BYTES_MIN, (room - size) // left)
-            taken = 0
-            while lane.sections and not lane.offset and taken + len(lane.sections[0]) <= share:
-                whole.append(self._pop(lane))
-                taken += len(whole[-1])
-            if not taken and self.window is not None:
-                taken = self._cut(lane, share, pieces)
-            elif not taken:
-                if whole and size + len(lane.sections[0]) > room:
+        for lanes_left in range(len(lanes), 0, -1):
+            lane = lanes[0]
+            share = max(TURN_BYTES_MIN, (room - size) // lanes_left)
+            taken_bytes = 0
+            while lane.sections and not lane.offset and taken_bytes + len(lane.sections[0]) <= share:
+                whole_sections.append(self._pop_section(lane))
+                taken_bytes += len(whole_sections[-1])
+            if not taken_bytes and self.window is not None:
+                taken_bytes = self._add_next_piece(lane, share, pieces)
+            elif not taken_bytes:
+                if whole_sections and size + len(lane.sections[0]) > room:
                     break  # The section does not fit, so it goes first in the next frame.
-                whole.append(self._pop(lane))
-                taken = len(whole[-1])
-            turns.popleft()
+                whole_sections.append(self._pop_section(lane))
+                taken_bytes = len(whole_sections[-1])
+            lanes.popleft()
             if lane.sections:
-                turns.append(lane)
+                lanes.append(lane)
             else:
                 del self._lanes[lane.key]
-            size += taken
+            size += taken_bytes
             if size >= room:
                 break
         return size
 
-    def _cut(self, lane: _Lane, share: int, pieces: list[bytes]) -> int:
+    def _add_next_piece(self, lane: _Lane, share: int, pieces: list[bytes]) -> int:
         """Adds the next piece of a lane's first section to ``pieces``, and returns its size."""
         data = lane.sections[0]
         piece = data[lane.offset : lane.offset + share]
@@ -263,14 +267,14 @@ class PeerQueue:
         pieces.append(PIECE_HEADER.pack(lane.number, is_last))
         pieces.append(piece)
         if is_last:
-            self._pop(lane)
+            self._pop_section(lane)
         return len(piece)
 
-    def _pop(self, lane: _Lane) -> bytes:
+    def _pop_section(self, lane: _Lane) -> bytes:
         data = lane.sections.popleft()
         lane.offset = 0
         lane.size -= len(data)
-        self._bytes -= len(data)
+        self._queued_bytes -= len(data)
         if data[0] == SectionKind.ANSWER:
             self.answer_bytes -= len(data)
         return data
@@ -278,10 +282,10 @@ class PeerQueue:
     def _send(self, size: int, parts: list[bytes]) -> bool:
         window = self.window
         if window is not None and window.sent(size):
-            window.marked()
+            window.record_mark()
             parts.append(_MARK)
         return self._sink.send(b"".join(parts))
 
     def statistics(self) -> QueueStatistics:
         """The queue's current statistics."""
-        return QueueStatistics(self._bytes, self._dropped)
+        return QueueStatistics(self._queued_bytes, self._dropped)

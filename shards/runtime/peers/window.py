@@ -24,10 +24,10 @@ WINDOW_BYTES_MIN: Final = 32 << 10
 """The window size of a connection that was idle. A link of 2 Mbit/s sends this many bytes in a quarter of an
 election timeout.
 """
-DELAY_S: Final = 0.08
+QUEUE_DELAY_S: Final = 0.08
 """The queueing delay that flow control tolerates: its target round-trip time is this plus two round trips of
 the idle link. With a lower value, a busy peer would look like a congested link."""
-_MARKS_A_WINDOW: Final = 4
+_MARKS_PER_WINDOW: Final = 4
 
 
 class Window:
@@ -36,99 +36,100 @@ class Window:
 
     __slots__ = (
         "_clock",
-        "_confirmed",
         "_confirmed_bytes",
         "_is_measuring",
         "_marks",
+        "_peer_round_trip_us",
+        "_recent_receipts",
         "_size",
-        "_told_us",
-        "_unconfirmed",
-        "patience",
+        "_unacked_bytes",
         "round_trip_us",
-        "unmarked",
+        "timeout_scale",
+        "unmarked_bytes",
     )
 
     def __init__(self, clock: Callable[[], float]) -> None:
         """``clock`` returns the current time in seconds."""
         self._clock: Final = clock
         self._size = WINDOW_BYTES_MIN
-        self._unconfirmed = 0
-        self.unmarked = 0
+        self._unacked_bytes = 0
+        self.unmarked_bytes = 0
         """Bytes that were sent since the last MARK."""
         self._marks: Final[deque[tuple[float, int]]] = deque()
         """For each unanswered MARK: when it was sent, and the bytes that it covers."""
-        self._confirmed: Final[deque[tuple[float, int]]] = deque()
+        self._recent_receipts: Final[deque[tuple[float, int]]] = deque()
         """For each recent RECEIPT: when it arrived, and the bytes that it acknowledged."""
         self._confirmed_bytes = 0
         self.round_trip_us = 0
         """The shortest round trip since the last measurement; 0 before the first RECEIPT."""
-        self._told_us = 0
+        self._peer_round_trip_us = 0
         """The shortest round-trip time that the peer reported in its latest RECEIPT; 0 if it has reported
         none."""
         self._is_measuring = True
-        self.patience = 1.0
+        self.timeout_scale = 1.0
         """The ratio of the cluster's election timeout to the default."""
 
     @property
     def room(self) -> int:
         """How many more bytes may be sent. Heartbeats ignore the window, so this can be negative."""
-        return self._size - self._unconfirmed
+        return self._size - self._unacked_bytes
 
     @property
     def step(self) -> int:
         """How many bytes may be sent at once. It is a fraction of the window, so that the peer's
         acknowledgements arrive in small steps."""
-        return min(self.room, self._size // _MARKS_A_WINDOW + 1)
+        return min(self.room, self._size // _MARKS_PER_WINDOW + 1)
 
     @property
     def target_s(self) -> float:
         """The round trip that the window aims at while the link is full."""
-        shortest_us = min(self.round_trip_us, self._told_us or self.round_trip_us)
-        return 2 * shortest_us / 1e6 + DELAY_S * self.patience
+        shortest_us = min(self.round_trip_us, self._peer_round_trip_us or self.round_trip_us)
+        return 2 * shortest_us / 1e6 + QUEUE_DELAY_S * self.timeout_scale
 
     def sent(self, size: int) -> bool:
         """Counts ``size`` bytes that are being sent. Returns whether a MARK frame should follow them."""
-        self._unconfirmed += size
-        self.unmarked += size
-        return self.unmarked * _MARKS_A_WINDOW >= self._size
+        self._unacked_bytes += size
+        self.unmarked_bytes += size
+        return self.unmarked_bytes * _MARKS_PER_WINDOW >= self._size
 
-    def marked(self) -> None:
+    def record_mark(self) -> None:
         """Notes that a MARK is being sent."""
-        self._marks.append((self._clock(), self.unmarked))
-        self.unmarked = 0
+        self._marks.append((self._clock(), self.unmarked_bytes))
+        self.unmarked_bytes = 0
 
-    def measure(self) -> bool:
+    def start_measurement(self) -> bool:
         """Starts a new measurement of the round-trip time, since the route may have changed. Returns whether
         the caller must send a MARK. Call it only while both directions are idle: a round trip through full
         buffers would make the window fill them further."""
         if self._marks:
             return False
         self._is_measuring = True
-        self.marked()
+        self.record_mark()
         return True
 
-    def confirmed(self, told_us: int) -> None:
-        """Handles a RECEIPT, which acknowledges the oldest MARK, and resizes the window. ``told_us`` is the
-        peer's :attr:`round_trip_us`. Raises :class:`ProtocolError` if no MARK is unanswered."""
+    def on_receipt(self, peer_round_trip_us: int) -> None:
+        """Handles a RECEIPT, which acknowledges the oldest MARK, and resizes the window.
+        ``peer_round_trip_us`` is the peer's :attr:`round_trip_us`. Raises :class:`ProtocolError` if no MARK
+        is unanswered."""
         if not self._marks:
             raise ProtocolError("a RECEIPT without a MARK")
         now_s = self._clock()
         sent_s, size = self._marks.popleft()
-        took_us = max(1, int((now_s - sent_s) * 1e6))
-        if self._is_measuring or took_us < self.round_trip_us:
-            self.round_trip_us, self._is_measuring = took_us, False
-        self._told_us = told_us
-        self._unconfirmed -= size
-        self._confirmed.append((now_s, size))
+        elapsed_us = max(1, int((now_s - sent_s) * 1e6))
+        if self._is_measuring or elapsed_us < self.round_trip_us:
+            self.round_trip_us, self._is_measuring = elapsed_us, False
+        self._peer_round_trip_us = peer_round_trip_us
+        self._unacked_bytes -= size
+        self._recent_receipts.append((now_s, size))
         self._confirmed_bytes += size
         # In one round trip, the window moves half of the way to the size that would meet the target.
-        factor = min(self.target_s * 1e6 / took_us, 3.0) + WINDOW_BYTES_MIN / self._size
+        factor = min(self.target_s * 1e6 / elapsed_us, 3.0) + WINDOW_BYTES_MIN / self._size
         self._size = max(WINDOW_BYTES_MIN, self._size + int(size * (factor - 1) / 2))
-        self.refresh()
+        self.shrink_to_recent_rate()
 
-    def refresh(self) -> None:
+    def shrink_to_recent_rate(self) -> None:
         """Shrinks the window to what the connection has carried lately."""
         oldest_s = self._clock() - self.target_s
-        while self._confirmed and self._confirmed[0][0] < oldest_s:
-            self._confirmed_bytes -= self._confirmed.popleft()[1]
+        while self._recent_receipts and self._recent_receipts[0][0] < oldest_s:
+            self._confirmed_bytes -= self._recent_receipts.popleft()[1]
         self._size = min(self._size, WINDOW_BYTES_MIN + self._confirmed_bytes)

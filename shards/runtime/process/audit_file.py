@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from quorate.router.tokens import without_secrets
+from quorate.router.tokens import redact_secrets
 from quorate.shards.engine.access.audit import Caller, Outcome
 from quorate.shards.logs import log
 from quorate.shards.storage.store.foreign_folders import open_to_write
@@ -27,7 +27,7 @@ REFUSALS_MAX: Final = 1000
 """The maximum number of distinct refusals that are logged in one ``WINDOW_S``. Further refusals are only
 counted."""
 REASON_CHARS_MAX: Final = 300
-_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK
+_OPEN_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK
 """Without O_NONBLOCK, opening a named pipe that has no reader would block forever."""
 _Refusal = tuple[Caller, str, str, str]
 """The key by which identical refusals are merged: caller, operation, target and reason."""
@@ -41,9 +41,9 @@ class AuditFile:
         self._path: Final = path
         self._node: Final = node
         self._now: Final = now
-        self._rest = b""
+        self._unwritten_tail = b""
         """The unwritten end of a line that was only partly written to the file."""
-        self._is_left_behind = False
+        self._is_using_renamed_file = False
         """Whether the open file was renamed, and a new one could not be created."""
         self._lost_unreported = 0
         """Lines that were lost since the last one that was written."""
@@ -64,9 +64,9 @@ class AuditFile:
         reason = reason[:REASON_CHARS_MAX]
         if outcome == Outcome.REFUSED:
             refusal = caller, operation, target, reason
-            repeated = self._refusals.get(refusal)
-            if repeated is not None:
-                self._refusals[refusal] = repeated + 1
+            repeat_count = self._refusals.get(refusal)
+            if repeat_count is not None:
+                self._refusals[refusal] = repeat_count + 1
                 return
             if len(self._refusals) >= REFUSALS_MAX:
                 self._refusals_left_out += 1
@@ -83,12 +83,12 @@ class AuditFile:
             return
         self._window_ends = now + WINDOW_S
         refusals, self._refusals = self._refusals, {}
-        for refusal, repeated in refusals.items():
-            if repeated:
+        for refusal, repeat_count in refusals.items():
+            if repeat_count:
                 caller, operation, target, reason = refusal
                 # The refusal keeps recurring, so merge its repeats in the next window too.
                 self._refusals[refusal] = 0
-                self._write(caller, operation, target, Outcome.REFUSED, reason, repeated=repeated)
+                self._write(caller, operation, target, Outcome.REFUSED, reason, repeated=repeat_count)
         if self._refusals_left_out:
             left_out, self._refusals_left_out = self._refusals_left_out, 0
             reason = "too many at once"
@@ -103,48 +103,48 @@ class AuditFile:
     # --- The file -----------------------------------------------------------------------------------
 
     def _open(self) -> int:
-        descriptor = open_to_write(self._path, _FLAGS)
-        self._rest = b""
+        descriptor = open_to_write(self._path, _OPEN_FLAGS)
+        self._unwritten_tail = b""
         try:
-            found = os.fstat(descriptor)
-            if not stat.S_ISREG(found.st_mode):
+            file_stat = os.fstat(descriptor)
+            if not stat.S_ISREG(file_stat.st_mode):
                 raise OSError(errno.EINVAL, "it is not a regular file")
-            if found.st_size:
+            if file_stat.st_size:
                 # A power loss may have truncated the last line.
                 with self._path.open("rb") as file:
                     file.seek(-1, os.SEEK_END)
                     if file.read(1) != b"\n":
-                        self._rest = b"\n"
+                        self._unwritten_tail = b"\n"
         except BaseException:
             os.close(descriptor)
             raise
         return descriptor
 
-    def _follow(self) -> None:
+    def _reopen_if_rotated(self) -> None:
         """Reopens the file if another program has renamed or deleted it. If the new file cannot be opened, a
         renamed file stays in use. Raises ``OSError`` if the file was deleted and cannot be created again."""
         try:
-            found = os.stat(self._path)
-            current = os.fstat(self._descriptor)
-            if (found.st_dev, found.st_ino) == (current.st_dev, current.st_ino):
+            path_stat = os.stat(self._path)
+            open_stat = os.fstat(self._descriptor)
+            if (path_stat.st_dev, path_stat.st_ino) == (open_stat.st_dev, open_stat.st_ino):
                 return
         except FileNotFoundError:
             pass
-        previous = self._descriptor
+        old_descriptor = self._descriptor
         try:
             self._descriptor = self._open()
         except OSError as error:
-            if not os.fstat(previous).st_nlink:
+            if not os.fstat(old_descriptor).st_nlink:
                 raise
-            if not self._is_left_behind:
-                self._is_left_behind = True
+            if not self._is_using_renamed_file:
+                self._is_using_renamed_file = True
                 log.error(
                     f"the audit log {self._path} was renamed, and cannot be created anew: "
-                    f"{_reason(error)}; the node goes on writing the renamed file"
+                    f"{_describe_error(error)}; the node goes on writing the renamed file"
                 )
             return
-        self._is_left_behind = False
-        os.close(previous)
+        self._is_using_renamed_file = False
+        os.close(old_descriptor)
 
     def _write(
         self, caller: Caller, operation: str, target: str, outcome: str, reason: str, *, repeated: int = 0
@@ -167,9 +167,11 @@ class AuditFile:
         if self._lost_unreported:
             line["lines_lost_before"] = self._lost_unreported
         # Redact secrets in every field, because a user may have typed a token where a name belongs.
-        line = {name: without_secrets(one) if isinstance(one, str) else one for name, one in line.items()}
+        line = {
+            name: redact_secrets(value) if isinstance(value, str) else value for name, value in line.items()
+        }
         try:
-            self._follow()
+            self._reopen_if_rotated()
             self._append(json.dumps(line).encode() + b"\n")
         except OSError as error:
             self.lost += 1
@@ -177,7 +179,7 @@ class AuditFile:
             if not self.is_failing:
                 self.is_failing = True
                 log.error(
-                    f"the audit log {self._path} cannot be written: {_reason(error)}; "
+                    f"the audit log {self._path} cannot be written: {_describe_error(error)}; "
                     "the node goes on without it until that works again"
                 )
             return
@@ -190,12 +192,12 @@ class AuditFile:
     def _append(self, line: bytes) -> None:
         """Appends a line. After a partial write, the rest of the line is written before the next line. Raises
         ``OSError`` if nothing of ``line`` can be written."""
-        if self._rest:
-            self._rest = self._rest[os.write(self._descriptor, self._rest) :]
-            if self._rest:
+        if self._unwritten_tail:
+            self._unwritten_tail = self._unwritten_tail[os.write(self._descriptor, self._unwritten_tail) :]
+            if self._unwritten_tail:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        self._rest = line[os.write(self._descriptor, line) :]
+        self._unwritten_tail = line[os.write(self._descriptor, line) :]
 
 
-def _reason(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     return (error.strerror or str(error)).lower()

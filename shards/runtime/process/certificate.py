@@ -12,22 +12,28 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, TypeVar
 
-from quorate.router.addresses import numeric_address
+from quorate.router.addresses import parse_ip_address
 from quorate.router.tls import TlsFailed
-from quorate.router.tls.certificates import CertificateError, Credentials, Tls, explain, read_certificates
+from quorate.router.tls.certificates import (
+    CertificateError,
+    Credentials,
+    Tls,
+    explain_tls_error,
+    read_certificates,
+)
 from quorate.router.tls.tlssession import TlsSession
 from quorate.router.tls.x509 import Certificate
 
 T = TypeVar("T")
 
-_WORKS: Final = 0
-_NODES_REFUSE: Final = 1
-_ALL_REFUSE: Final = 2
+_ACCEPTED_BY_ALL: Final = 0
+_REFUSED_BY_NODES: Final = 1
+_REFUSED_BY_ALL: Final = 2
 """These three constants rank the defects of a node's certificate, from none to worst. A certificate that only
 other nodes refuse still works in a single-node cluster."""
 
 
-def objection_to_peer(certificate: Certificate | None) -> str | None:
+def find_peer_cert_error(certificate: Certificate | None) -> str | None:
     """Returns the reason why a node refuses this certificate from a peer; None if it accepts the
     certificate."""
     if certificate is not None and certificate.is_for_servers:
@@ -51,22 +57,26 @@ class NodeCertificateCheck:
     not replace a better one."""
 
     def __init__(self) -> None:
-        self._used: Credentials | None = None
+        self._current_credentials: Credentials | None = None
         """The credentials that were last accepted, as loaded from the files at that time."""
 
     def __call__(self, files: Tls) -> None:
         """Raises :class:`CertificateError` if the certificate is not a node's. Raises :class:`CannotReplace`
         if it is worse than the certificate in use."""
-        path = _path(files)
-        if not _read(path, lambda own: own.is_for_servers, waits=True):
+        path = _certificate_path(files)
+        if not _inspect_certificate(path, lambda certificate: certificate.is_for_servers, waits=True):
             raise CertificateError(f"{path} is not a node's certificate; create one with `quorate cert node`")
         if not _can_be_read_again(files):
             return
-        new = Credentials(files)
-        grade, fault = _fault(new)
-        if grade != _WORKS and self._used is not None and _fault(self._used)[0] < grade:
-            raise CannotReplace(f"{path}: {fault}")
-        self._used = new
+        new_credentials = Credentials(files)
+        severity, problem = _diagnose_certificate(new_credentials)
+        if (
+            severity != _ACCEPTED_BY_ALL
+            and self._current_credentials is not None
+            and _diagnose_certificate(self._current_credentials)[0] < severity
+        ):
+            raise CannotReplace(f"{path}: {problem}")
+        self._current_credentials = new_credentials
 
 
 def _can_be_read_again(files: Tls) -> bool:
@@ -74,27 +84,27 @@ def _can_be_read_again(files: Tls) -> bool:
     return all(os.path.isfile(path) for path in (files.ca, files.cert, files.key) if path is not None)
 
 
-def _fault(own: Credentials) -> tuple[int, str]:
+def _diagnose_certificate(credentials: Credentials) -> tuple[int, str]:
     """Tests a node's certificate in an in-memory TLS handshake, in which both ends present it. Host names are
     not checked. Returns whether no one, only nodes, or both nodes and clients with the same CA would refuse
     it, and the reason."""
-    own.dialling.check_hostname = False
+    credentials.dialling.check_hostname = False
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = own.dialling.wrap_bio(to_client, to_server)
-    server = own.accepting.wrap_bio(to_server, to_client, server_side=True)
-    for step, end in enumerate([client, server, client, server]):
+    client = credentials.dialling.wrap_bio(to_client, to_server)
+    server = credentials.accepting.wrap_bio(to_server, to_client, server_side=True)
+    for step, endpoint in enumerate([client, server, client, server]):
         try:
-            end.do_handshake()
+            endpoint.do_handshake()
         except ssl.SSLWantReadError:
             pass  # This end needs more data, so the other end continues the handshake.
         except ssl.SSLError as error:
             if step < 3:  # Only the last step verifies the client's certificate.
-                return _ALL_REFUSE, explain(error, "", has_ca=own.files.ca is not None)
-            return _NODES_REFUSE, (
+                return _REFUSED_BY_ALL, explain_tls_error(error, "", has_ca=credentials.files.ca is not None)
+            return _REFUSED_BY_NODES, (
                 "its certificate is not valid for client authentication, so other nodes refuse it; create "
                 "one whose extended key usage lists both server and client authentication"
             )
-    return _WORKS, ""
+    return _ACCEPTED_BY_ALL, ""
 
 
 def usage_warning(files: Tls) -> str | None:
@@ -103,10 +113,10 @@ def usage_warning(files: Tls) -> str | None:
     if not _can_be_read_again(files):
         return None
     try:
-        grade, fault = _fault(Credentials(files))
+        severity, problem = _diagnose_certificate(Credentials(files))
     except CertificateError:
         return None  # The files have changed since they were loaded. Credentials.refresh reports that.
-    return f"{_path(files)}: {fault}" if grade == _NODES_REFUSE else None
+    return f"{_certificate_path(files)}: {problem}" if severity == _REFUSED_BY_NODES else None
 
 
 def revocation_warning(files: Tls) -> str | None:
@@ -114,25 +124,25 @@ def revocation_warning(files: Tls) -> str | None:
     if not _can_be_read_again(files):
         return None
     try:
-        own = Credentials(files)
+        credentials = Credentials(files)
     except CertificateError:
         return None  # The files have changed since they were loaded. Credentials.refresh reports that.
-    own.dialling.check_hostname = False
-    client, server = TlsSession(own, "localhost"), TlsSession(own, None)
+    credentials.dialling.check_hostname = False
+    client, server = TlsSession(credentials, "localhost"), TlsSession(credentials, None)
     # A revoked certificate also fails the handshake. Other defects have their own warnings.
     with suppress(TlsFailed):
         client.advance(server.advance(client.advance(b"")))
     if not client.is_revoked:
         return None
-    return f"{_path(files)} is revoked, so nodes and clients refuse it; create one with `quorate cert node`"
+    return f"{_certificate_path(files)} is revoked, so nodes and clients refuse it; create one with `quorate cert node`"
 
 
-def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
+def missing_hosts_warning(files: Tls, hosts: Iterable[str]) -> str | None:
     """Returns a warning if the node's certificate does not cover all ``hosts``, the addresses at which others
     dial this node; otherwise None. Raises :class:`CertificateError`."""
-    path = _path(files)
-    names = _read(path, Certificate.hosts)
-    missing = [host for host in dict.fromkeys(hosts) if not is_named(host, names)]
+    path = _certificate_path(files)
+    names = _inspect_certificate(path, Certificate.hosts)
+    missing = [host for host in dict.fromkeys(hosts) if not is_host_covered(host, names)]
     if not missing:
         return None
     options = " ".join(f"--host {host}" for host in missing)
@@ -142,29 +152,29 @@ def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
     )
 
 
-def hosts_of(files: Tls) -> list[str]:
+def certificate_hosts(files: Tls) -> list[str]:
     """Returns the host names and addresses that a node's certificate covers. Raises
     :class:`CertificateError`."""
-    return list(_read(_path(files), Certificate.hosts))
+    return list(_inspect_certificate(_certificate_path(files), Certificate.hosts))
 
 
-def is_named(host: str, names: Iterable[str]) -> bool:
+def is_host_covered(host: str, names: Iterable[str]) -> bool:
     """Whether a certificate with these names is valid for a host."""
-    number = numeric_address(host)
-    if number is not None:
-        return str(number) in names
-    wanted = host.lower().rstrip(".")
-    wildcard = f"*.{wanted.partition('.')[2]}"
-    return any(name.lower() in (wanted, wildcard) for name in names)
+    ip = parse_ip_address(host)
+    if ip is not None:
+        return str(ip) in names
+    normalized_host = host.lower().rstrip(".")
+    wildcard = f"*.{normalized_host.partition('.')[2]}"
+    return any(name.lower() in (normalized_host, wildcard) for name in names)
 
 
-def _path(files: Tls) -> str:
+def _certificate_path(files: Tls) -> str:
     if files.cert is None:
         raise CertificateError("a node with TLS needs a certificate and its key")
     return os.fspath(files.cert)
 
 
-def _read(path: str, read: Callable[[Certificate], T], *, waits: bool = False) -> T:
+def _inspect_certificate(path: str, read: Callable[[Certificate], T], *, waits: bool = False) -> T:
     """Applies ``read`` to the first certificate in the file ``path``, and returns the result. With ``waits``,
     the file may be a pipe, and the call waits for its content."""
     try:

@@ -14,7 +14,7 @@ REMIND_DAYS: Final = 30
 """A node starts to warn about a certificate this many days before it expires."""
 
 
-class End(NamedTuple):
+class CertificateExpiry(NamedTuple):
     """A certificate's expiry time, with its file and name."""
 
     file: str
@@ -25,52 +25,58 @@ class End(NamedTuple):
     """Whether this is the node's own certificate. All other certificates belong to CAs."""
 
 
-def certificate_ends(files: Tls) -> list[End]:
+def read_certificate_expiries(files: Tls) -> list[CertificateExpiry]:
     """Returns the expiry times of all certificates in the TLS files. Raises :class:`CertificateError` if a
     file cannot be read or decoded."""
-    found = []
+    expiry_list = []
     for path in (files.cert, files.ca):
         if path is None:
             continue
         file = os.fspath(path)
-        for at, encoded in enumerate(read_certificates(file)):
+        for position, encoded in enumerate(read_certificates(file)):
             try:
                 certificate = Certificate(encoded)
-                end = certificate.expires()
+                expires_at = certificate.expires()
             except ValueError as error:
                 raise CertificateError(f"{file} cannot be decoded: {error}") from error
-            found.append(End(file, certificate.name, end, is_own=path is files.cert and not at))
-    return found
+            expiry_list.append(
+                CertificateExpiry(
+                    file, certificate.name, expires_at, is_own=path is files.cert and not position
+                )
+            )
+    return expiry_list
 
 
-def end_warnings(ends: Iterable[End]) -> list[str]:
+def expiry_warnings(expiries: Iterable[CertificateExpiry]) -> list[str]:
     """Returns a warning, with the file and the date, for each certificate that has expired or expires within
     ``REMIND_DAYS``."""
     now = datetime.now(UTC)
-    return [_warning(end, now) for end in ends if end.at - now <= timedelta(days=REMIND_DAYS)]
+    return [
+        _format_warning(expiry, now) for expiry in expiries if expiry.at - now <= timedelta(days=REMIND_DAYS)
+    ]
 
 
-def _warning(end: End, now: datetime) -> str:
-    at, has_ended = f"{end.at:%Y-%m-%d %H:%M} UTC", end.at <= now
-    if end.is_own:
-        if has_ended:
-            return f"{end.file} has expired at {at}, so clients and nodes refuse it; renew it"
-        return f"{end.file} is valid until {at}; renew it, since clients and nodes refuse it then"
-    what = f"the CA {end.name!r} in {end.file}"
-    if has_ended:
+def _format_warning(expiry: CertificateExpiry, now: datetime) -> str:
+    expiry_text, has_expired = f"{expiry.at:%Y-%m-%d %H:%M} UTC", expiry.at <= now
+    if expiry.is_own:
+        if has_expired:
+            return f"{expiry.file} has expired at {expiry_text}, so clients and nodes refuse it; renew it"
+        return f"{expiry.file} is valid until {expiry_text}; renew it, since clients and nodes refuse it then"
+    subject = f"the CA {expiry.name!r} in {expiry.file}"
+    if has_expired:
         return (
-            f"{what} has expired at {at}, so all certificates that it has signed are refused; change the CA, "
+            f"{subject} has expired at {expiry_text}, so all certificates that it has signed are refused; change the CA, "
             "or remove it from the file if another one has taken its place"
         )
     return (
-        f"{what} is valid until {at}, and then all certificates that it has signed are refused; change the "
+        f"{subject} is valid until {expiry_text}, and then all certificates that it has signed are refused; change the "
         "CA before, or remove it from the file if another one has taken its place"
     )
 
 
-def first_ends(ends: Iterable[End]) -> dict[str, float]:
+def earliest_expiry_by_file(expiries: Iterable[CertificateExpiry]) -> dict[str, float]:
     """Returns, for each file, the earliest expiry time of its certificates, in seconds since 1970."""
-    found: dict[str, float] = {}
-    for end in ends:
-        found[end.file] = min(found.get(end.file, end.at.timestamp()), end.at.timestamp())
-    return found
+    earliest: dict[str, float] = {}
+    for expiry in expiries:
+        earliest[expiry.file] = min(earliest.get(expiry.file, expiry.at.timestamp()), expiry.at.timestamp())
+    return earliest

@@ -2,7 +2,7 @@
 running.
 
 Only a failed store, or an engine whose invariant is broken, stops a node. So all work for clients and peers,
-and all background work, runs in a :class:`Contained` block. Background jobs use :func:`keep_running` for
+and all background work, runs in a :class:`ErrorBoundary` block. Background jobs use :func:`keep_running` for
 that.
 """
 
@@ -16,7 +16,7 @@ from typing import Final, Self
 
 import trio
 
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import NodeFailed, StartError
@@ -25,12 +25,12 @@ PAUSE_S_MIN: Final = 0.5
 PAUSE_S_MAX: Final = 60.0
 """The pause before a failed job is restarted doubles up to this time. It is reset once the job has run this
 long without failing."""
-SILENT_S: Final = 10.0
+LOG_INTERVAL_S: Final = 10.0
 """Identical errors within this many seconds are logged only once."""
 _FAULTS_MAX: Final = 100
 
 
-def ends_node(error: BaseException) -> bool:
+def is_fatal(error: BaseException) -> bool:
     """Whether the error must stop the node. That includes everything that is not an ``Exception``, such as
     ``InvariantViolation`` and a task's cancellation."""
     return not isinstance(error, Exception) or isinstance(
@@ -38,20 +38,24 @@ def ends_node(error: BaseException) -> bool:
     )
 
 
-class Contained:
+class ErrorBoundary:
     """A context manager that logs and suppresses unexpected errors, so that they end only the ``with`` block.
     Errors that must stop the node still propagate."""
 
-    __slots__ = ("_end", "_misuse", "_what", "has_failed")
+    __slots__ = ("_cleanup", "_description", "_misuse", "has_failed")
 
     def __init__(
-        self, what: str, end: Callable[[], object] | None = None, *, misuse: type[Exception] | None = None
+        self,
+        description: str,
+        end: Callable[[], object] | None = None,
+        *,
+        misuse: type[Exception] | None = None,
     ) -> None:
-        """``what`` describes the block's work, for the log. ``end`` is called after an error, to clean up.
-        ``misuse`` is the type of errors that the remote side causes; they are logged only as warnings."""
+        """``description`` describes the block's work, for the log. ``end`` is called after an error, to clean
+        up. ``misuse`` is the type of errors that the remote side causes; they are logged only as warnings."""
         self._misuse: Final = misuse
-        self._what: Final = what
-        self._end: Final = end
+        self._description: Final = description
+        self._cleanup: Final = end
         self.has_failed = False
 
     def __enter__(self) -> Self:
@@ -63,88 +67,92 @@ class Contained:
         if error is None:
             return False
         fault: BaseException | None = error
-        rest: BaseException | None = None
+        fatal_errors: BaseException | None = None
         if isinstance(error, BaseExceptionGroup):
-            fault, rest = error.split(_is_fault)
-        elif ends_node(error):
+            fault, fatal_errors = error.split(_is_recoverable)
+        elif is_fatal(error):
             fault = None
         if fault is None:
             return False
         self.has_failed = True
-        faults.note(self._what, fault, is_misuse=self._misuse is not None and _are_all(fault, self._misuse))
-        if self._end is not None:
-            self._end()
-        if rest is not None:
-            raise rest
+        faults.note(
+            self._description,
+            fault,
+            is_misuse=self._misuse is not None and _are_all_of_type(fault, self._misuse),
+        )
+        if self._cleanup is not None:
+            self._cleanup()
+        if fatal_errors is not None:
+            raise fatal_errors
         return True
 
 
-def _is_fault(error: BaseException) -> bool:
-    return not isinstance(error, BaseExceptionGroup) and not ends_node(error)
+def _is_recoverable(error: BaseException) -> bool:
+    return not isinstance(error, BaseExceptionGroup) and not is_fatal(error)
 
 
-def _are_all(error: BaseException, kind: type[Exception]) -> bool:
+def _are_all_of_type(error: BaseException, kind: type[Exception]) -> bool:
     if isinstance(error, BaseExceptionGroup):
-        return all(_are_all(one, kind) for one in error.exceptions)
+        return all(_are_all_of_type(inner_error, kind) for inner_error in error.exceptions)
     return isinstance(error, kind)
 
 
-async def keep_running(what: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:
+async def keep_running(description: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:
     """Runs ``job`` until it returns, and restarts it after each failure, with exponential backoff."""
-    pauses = Pauses(PAUSE_S_MIN, PAUSE_S_MAX)
+    pauses = RetryDelays(PAUSE_S_MIN, PAUSE_S_MAX)
     while True:
-        began = trio.current_time()
-        with Contained(what) as run:
+        started_at = trio.current_time()
+        with ErrorBoundary(description) as boundary:
             await job(*arguments)
-        if not run.has_failed:
+        if not boundary.has_failed:
             return
-        if trio.current_time() - began >= PAUSE_S_MAX:
+        if trio.current_time() - started_at >= PAUSE_S_MAX:
             pauses.reset()
         await trio.sleep(pauses.next_s())
 
 
 async def run_contained(
-    what: str,
-    end: Callable[[], object] | None,
+    description: str,
+    cleanup: Callable[[], object] | None,
     work: Callable[..., Awaitable[None]],
     arguments: Sequence[object],
 ) -> None:
-    """Runs ``work`` as the body of a task. After an unexpected error, logs it and calls ``end``, and the node
-    keeps running."""
-    with Contained(what, end):
+    """Runs ``work`` as the body of a task. After an unexpected error, logs it and calls ``cleanup``, and the
+    node keeps running."""
+    with ErrorBoundary(description, cleanup):
         await work(*arguments)
 
 
-class Faults:
+class FaultLog:
     """Logs unexpected errors, and suppresses repeats so that a client that keeps reconnecting cannot flood
     the log."""
 
     def __init__(self) -> None:
-        self._logged: Final[dict[str, float]] = {}
+        self._last_logged_at: Final[dict[str, float]] = {}
         """When each fault was last logged."""
 
-    def note(self, what: str, error: BaseException, *, is_misuse: bool = False) -> None:
+    def note(self, description: str, error: BaseException, *, is_misuse: bool = False) -> None:
         """Logs an unexpected error with its traceback, unless the same error was just logged. With
         ``is_misuse``, the remote side caused the error, and only a warning is logged."""
         if is_misuse:
-            self.log(f"{what} ended: {error!r}", is_misuse=True)
+            self.log(f"{description} ended: {error!r}", is_misuse=True)
         else:
-            event = f"{what} failed, and the node goes on: {error!r}"
+            event = f"{description} failed, and the node goes on: {error!r}"
             self.log(event, "".join(traceback.format_exception(error)))
 
     def log(self, event: str, trace: str = "", *, is_misuse: bool = False) -> None:
         """Logs ``event`` as an error with ``trace``, or as a warning if ``is_misuse``. Does nothing if the
-        same event was logged within the last ``SILENT_S`` seconds."""
+        same event was logged within the last ``LOG_INTERVAL_S`` seconds."""
         now = time.monotonic()
-        if now < self._logged.get(event, -SILENT_S) + SILENT_S:
+        if now < self._last_logged_at.get(event, -LOG_INTERVAL_S) + LOG_INTERVAL_S:
             return
-        if len(self._logged) >= _FAULTS_MAX:
-            self._logged.clear()
-        self._logged[event] = now
+        if len(self._last_logged_at) >= _FAULTS_MAX:
+            self._last_logged_at.clear()
+        self._last_logged_at[event] = now
         if is_misuse:
             log.warning(event)
         else:
             log.error(event, trace)
 
 
-faults: Final = Faults()
+faults: Final = FaultLog()

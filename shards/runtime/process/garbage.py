@@ -12,28 +12,28 @@ from typing import Final
 
 import trio
 
-CHECK_S: Final = 60.0
-GROWTH: Final = 1.05
+CHECK_INTERVAL_S: Final = 60.0
+GROWTH_FACTOR: Final = 1.05
 """A garbage collection is due when the number of blocks in Python's allocator has grown by this factor."""
 LARGE_BLOCKS: Final = 1_500_000
-LARGE_GROWTH: Final = 2.0
+LARGE_GROWTH_FACTOR: Final = 2.0
 """The growth factor that triggers a garbage collection above ``LARGE_BLOCKS`` blocks, where a collection
 takes a large part of an election timeout."""
 
 
-def is_due(blocks: int, kept: int) -> bool:
-    """Whether to collect garbage now. ``blocks`` is the current number of allocated blocks, and ``kept`` the
-    lowest number since the last collection."""
-    return blocks >= kept * (GROWTH if blocks <= LARGE_BLOCKS else LARGE_GROWTH)
+def is_collection_due(blocks: int, baseline_blocks: int) -> bool:
+    """Whether to collect garbage now. ``blocks`` is the current number of allocated blocks, and
+    ``baseline_blocks`` the lowest number since the last collection."""
+    return blocks >= baseline_blocks * (GROWTH_FACTOR if blocks <= LARGE_BLOCKS else LARGE_GROWTH_FACTOR)
 
 
 async def collect_garbage() -> None:
     """Runs a full garbage collection whenever memory use has grown enough, until cancelled."""
-    kept = sys.getallocatedblocks()
+    baseline_blocks = sys.getallocatedblocks()
     while True:
-        await trio.sleep(CHECK_S)
-        if is_due(sys.getallocatedblocks(), kept):
+        await trio.sleep(CHECK_INTERVAL_S)
+        if is_collection_due(sys.getallocatedblocks(), baseline_blocks):
             gc.collect()
-            kept = sys.getallocatedblocks()
+            baseline_blocks = sys.getallocatedblocks()
         else:
-            kept = min(kept, sys.getallocatedblocks())
+            baseline_blocks = min(baseline_blocks, sys.getallocatedblocks())

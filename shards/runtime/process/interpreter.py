@@ -25,13 +25,13 @@ _PROFILE_OPTIONS: Final = ("-fprofile-use", "-fprofile-instr-use")
 """The compiler options with which gcc and clang apply profile-guided optimization."""
 
 
-def optimization() -> str:
+def detect_optimization() -> str:
     """Returns whether the running Python was built with profile-guided optimization: ``OPTIMIZED``,
     ``NOT_OPTIMIZED``, or ``UNKNOWN`` if its build settings do not say."""
-    return optimization_of(sysconfig.get_config_vars(), sysconfig.get_scheme_names())
+    return classify_build(sysconfig.get_config_vars(), sysconfig.get_scheme_names())
 
 
-def optimization_of(settings: Mapping[str, object], schemes: Sequence[str]) -> str:
+def classify_build(settings: Mapping[str, object], schemes: Sequence[str]) -> str:
     """Returns ``OPTIMIZED``, ``NOT_OPTIMIZED`` or ``UNKNOWN`` for a Python with the build variables
     ``settings`` and the installation ``schemes``, both from ``sysconfig``."""
     if settings.get("Py_DEBUG"):
@@ -50,10 +50,10 @@ def optimization_of(settings: Mapping[str, object], schemes: Sequence[str]) -> s
     return OPTIMIZED if any(option in flags for option in _PROFILE_OPTIONS) else NOT_OPTIMIZED
 
 
-def description() -> str:
+def describe_interpreter() -> str:
     """Returns the Python version and whether the build is optimized, for example ``3.11.2, optimized``."""
-    found = optimization()
-    return platform.python_version() + ("" if found == UNKNOWN else f", {found}")
+    build_status = detect_optimization()
+    return platform.python_version() + ("" if build_status == UNKNOWN else f", {build_status}")
 
 
 def is_preferred() -> bool:
@@ -62,7 +62,7 @@ def is_preferred() -> bool:
     from importlib.util import find_spec
 
     return (
-        optimization() == OPTIMIZED
+        detect_optimization() == OPTIMIZED
         and (3, 11) <= sys.version_info < (3, 15)  # The versions for which pyproject.toml requires rocksdict.
         and not sysconfig.get_config_var("Py_GIL_DISABLED")
         and find_spec("ensurepip") is not None

@@ -11,10 +11,10 @@ from typing import Any, NamedTuple, Protocol
 
 import trio
 
-from quorate.router.addresses import numeric_address
+from quorate.router.addresses import parse_ip_address
 from quorate.router.links.network import Network
-from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, address_text
-from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+from quorate.shards.runtime.process.config import Address, NodeConfig, StartError, format_host_port
+from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
 Listeners = Sequence[trio.abc.Listener[Any]]
 """The sockets of one endpoint. A host name may resolve to several addresses."""
@@ -47,29 +47,29 @@ def endpoints_of(config: NodeConfig) -> list[Endpoint]:
 
 
 @asynccontextmanager
-async def listening(
+async def open_listeners(
     endpoints: Iterable[Endpoint], network: Network
 ) -> AsyncIterator[Mapping[Endpoint, Listeners]]:
     """Listens at the endpoints for the duration of the ``async with`` block, and yields each endpoint's
     sockets. Raises :class:`StartError` if it cannot listen at one of them."""
-    opened: dict[Endpoint, Listeners] = {}
-    close_copies = partial(_close_copies, opened)
+    listeners_by_endpoint: dict[Endpoint, Listeners] = {}
+    close_copies = partial(_close_copies, listeners_by_endpoint)
     close_in_children(close_copies)
     try:
         for endpoint in endpoints:
-            opened[endpoint] = await _listen(endpoint, network)
-        yield opened
+            listeners_by_endpoint[endpoint] = await _listen(endpoint, network)
+        yield listeners_by_endpoint
     finally:
-        keep_in_children(close_copies)
+        cancel_close_in_children(close_copies)
         with trio.CancelScope(shield=True):
-            for listeners in opened.values():
+            for listeners in listeners_by_endpoint.values():
                 for listener in listeners:
                     await listener.aclose()
 
 
 async def check_ports(config: NodeConfig, network: Network) -> None:
     """Raises :class:`StartError` unless the node could listen at all its endpoints now."""
-    async with listening(endpoints_of(config), network):
+    async with open_listeners(endpoints_of(config), network):
         pass
 
 
@@ -82,12 +82,12 @@ async def _listen(endpoint: Endpoint, network: Network) -> Listeners:
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         remedy = f"; choose another port with {flag}" if error.errno == errno.EADDRINUSE else ""
-        raise StartError(f"cannot listen at {flag} {address_text(address)}: {reason}{remedy}") from error
+        raise StartError(f"cannot listen at {flag} {format_host_port(address)}: {reason}{remedy}") from error
 
 
-def _close_copies(opened: Mapping[Endpoint, Listeners]) -> None:
+def _close_copies(listeners_by_endpoint: Mapping[Endpoint, Listeners]) -> None:
     """Closes the listeners in a forked child. Otherwise the ports would stay in use while the child runs."""
-    for listeners in opened.values():
+    for listeners in listeners_by_endpoint.values():
         for listener in listeners:
             if isinstance(listener, trio.SocketListener):
                 os.close(listener.socket.detach())
@@ -95,18 +95,18 @@ def _close_copies(opened: Mapping[Endpoint, Listeners]) -> None:
 
 def is_wildcard(host: str) -> bool:
     """Whether ``host`` stands for all interfaces, as ``0.0.0.0`` does."""
-    number = numeric_address(host)
-    return number is not None and number.is_unspecified
+    ip = parse_ip_address(host)
+    return ip is not None and ip.is_unspecified
 
 
 def reachable_address(config: NodeConfig, address: Address) -> str:
     """The ``HOST:PORT`` at which other hosts reach an endpoint. The advertised host replaces a wildcard."""
     host, port = address
-    return address_text((config.advertise[0] if is_wildcard(host) else host, port))
+    return format_host_port((config.advertise[0] if is_wildcard(host) else host, port))
 
 
 def admin_needs_tls(config: NodeConfig, admin: Address) -> bool:
     """Whether the admin endpoint serves HTTPS. It never does on a loopback address."""
-    number = numeric_address(admin[0])
-    is_local = admin[0] == "localhost" if number is None else number.is_loopback
+    ip = parse_ip_address(admin[0])
+    is_local = admin[0] == "localhost" if ip is None else ip.is_loopback
     return config.tls is not None and not is_local and not config.allows_plaintext

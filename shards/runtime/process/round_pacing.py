@@ -17,23 +17,23 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-REVIEW_S: Final = 0.05
+UPDATE_INTERVAL_S: Final = 0.05
 """How often the interval between rounds is recomputed."""
 SENDERS_MIN: Final = 32
 """The node pauses between rounds only if at least this many sockets had input since the interval was last
 computed. Fewer clients cannot fill larger rounds."""
-INTERVAL_FOR_SENDER_S: Final = 0.000_03
+INTERVAL_PER_SENDER_S: Final = 0.000_03
 """The interval between rounds grows by this much for each active client. Each client waits for its answer
 before it calls again, so a long interval would throttle a small number of clients."""
 INTERVAL_MAX_S: Final = 0.004
 QUEUED_SHARE_MIN: Final = 0.1
 """CPUs count as scarce if the thread spends at least this share of the time waiting for a CPU."""
-SCARCE_S: Final = 0.5
+SCARCITY_HOLD_S: Final = 0.5
 """CPUs still count as scarce for this long after a shortage was last measured, because the pauses often end
 the shortage but not its cause."""
 
 
-def queued_s() -> float:
+def read_cpu_wait_s() -> float:
     """Returns the total time that this thread has waited for a CPU. Only Linux reports it; elsewhere the
     result is 0."""
     try:
@@ -49,34 +49,34 @@ class RoundPacer:
     __slots__ = (
         "_count_senders",
         "_interval_s",
-        "_queued",
-        "_queued_s",
+        "_last_cpu_wait_s",
         "_read_at",
-        "_reviewed_at",
+        "_read_cpu_wait_s",
         "_scarce_until",
+        "_updated_at",
     )
 
     def __init__(
-        self, now: float, count_senders: Callable[[], int], queued: Callable[[], float] = queued_s
+        self, now: float, count_senders: Callable[[], int], queued: Callable[[], float] = read_cpu_wait_s
     ) -> None:
         """``count_senders`` returns how many sockets have had input since it was last called."""
         self._count_senders: Final = count_senders
-        self._queued: Final = queued
+        self._read_cpu_wait_s: Final = queued
         self._interval_s = 0.0
-        self._reviewed_at = self._read_at = self._scarce_until = now
-        self._queued_s = queued()
+        self._updated_at = self._read_at = self._scarce_until = now
+        self._last_cpu_wait_s = queued()
 
     def interval_s(self, now: float) -> float:
         """Returns the minimum time from the start of one round to the start of the next. It is usually 0."""
-        if now - self._reviewed_at >= REVIEW_S:
-            self._reviewed_at, senders = now, self._count_senders()
-            gathers = senders >= SENDERS_MIN and self._are_cpus_scarce(now)
-            self._interval_s = min(senders * INTERVAL_FOR_SENDER_S, INTERVAL_MAX_S) if gathers else 0.0
+        if now - self._updated_at >= UPDATE_INTERVAL_S:
+            self._updated_at, senders = now, self._count_senders()
+            should_pause = senders >= SENDERS_MIN and self._are_cpus_scarce(now)
+            self._interval_s = min(senders * INTERVAL_PER_SENDER_S, INTERVAL_MAX_S) if should_pause else 0.0
         return self._interval_s
 
     def _are_cpus_scarce(self, now: float) -> bool:
-        queued = self._queued()
-        if queued - self._queued_s >= (now - self._read_at) * QUEUED_SHARE_MIN:
-            self._scarce_until = now + SCARCE_S
-        self._queued_s, self._read_at = queued, now
+        cpu_wait_s = self._read_cpu_wait_s()
+        if cpu_wait_s - self._last_cpu_wait_s >= (now - self._read_at) * QUEUED_SHARE_MIN:
+            self._scarce_until = now + SCARCITY_HOLD_S
+        self._last_cpu_wait_s, self._read_at = cpu_wait_s, now
         return now < self._scarce_until

@@ -14,35 +14,39 @@ from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small
 
 def is_member(directory: Path) -> bool:
     """Whether the host's cluster has admitted the node with this directory, and not removed it."""
-    return _is_admitted(directory) and not foreign_store(directory)
+    return _is_admitted(directory) and not describe_foreign_store(directory)
 
 
 def _is_admitted(directory: Path) -> bool:
     return (directory / "admission").exists() and not (directory / "removed").exists()
 
 
-def foreign_store(directory: Path) -> str:
+def describe_foreign_store(directory: Path) -> str:
     """Returns a message with a remedy if an additional node's directory belongs to a different cluster than
     the host's first node; otherwise an empty string. This happens if the directory's disk was missing during
     a recovery."""
-    own = _cluster_of(directory.parent)
-    its = _cluster_of(directory) if own and _is_admitted(directory) else b""
-    if not its or its == own:
+    host_cluster = _read_cluster_id(directory.parent)
+    directory_cluster = _read_cluster_id(directory) if host_cluster and _is_admitted(directory) else b""
+    if not directory_cluster or directory_cluster == host_cluster:
         return ""
-    origin = "is from before the recovery or restore" if is_successor(own, its) else "is of another cluster"
+    origin = (
+        "is from before the recovery or restore"
+        if is_successor(host_cluster, directory_cluster)
+        else "is of another cluster"
+    )
     return (
         f"{directory} {origin}, so its process does not run. It may have the last copy of a group: move it "
         "away, keep it, and restart"
     )
 
 
-def foreign_stores(data: Path, names: Iterable[str]) -> str:
+def describe_foreign_stores(data: Path, names: Iterable[str]) -> str:
     """Returns one message about all the nodes in ``names`` whose directories belong to a different cluster;
     empty if there are none. ``data`` is the directory of the host's first node."""
-    return "; ".join(filter(None, [foreign_store(data / suffix_of(name)) for name in sorted(names)]))
+    return "; ".join(filter(None, [describe_foreign_store(data / suffix_of(name)) for name in sorted(names)]))
 
 
-def _cluster_of(directory: Path) -> bytes:
+def _read_cluster_id(directory: Path) -> bytes:
     """The id of a directory's cluster; empty if that is unknown, as for an initial member that was never
     recovered."""
     try:
@@ -62,15 +66,19 @@ def record_recovered_cluster(data: Path, cluster_id: bytes) -> None:
     write_small_file(data / "founding", {**founding, "cluster": cluster_id.hex()})
 
 
-def missing_directory(first: str, data: Path, started: Container[str], away: Iterable[str]) -> str:
+def describe_missing_directory(
+    first_name: str, data: Path, started_names: Container[str], disconnected_voters: Iterable[str]
+) -> str:
     """Returns a message with a remedy if this host cannot run one of its voting nodes because that node's
-    directory is missing; otherwise an empty string. ``first`` and ``data`` are the name and directory of the
-    host's first node. ``started`` names the additional nodes that the host runs, and ``away`` the voters that
-    are not connected."""
-    for name in sorted(away):
-        if host_of_node(name) == first and not (name in started and is_member(data / suffix_of(name))):
+    directory is missing; otherwise an empty string. ``first_name`` and ``data`` are the name and directory of
+    the host's first node. ``started_names`` names the additional nodes that the host runs, and
+    ``disconnected_voters`` the voters that are not connected."""
+    for name in sorted(disconnected_voters):
+        if host_of_node(name) == first_name and not (
+            name in started_names and is_member(data / suffix_of(name))
+        ):
             return (
-                f"the directory of {name}: mount it and restart {first} or, if it is lost for good, "
+                f"the directory of {name}: mount it and restart {first_name} or, if it is lost for good, "
                 f"`quorate member replace {name}`"
             )
     return ""

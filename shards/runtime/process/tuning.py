@@ -21,14 +21,14 @@ _OPEN_MAX: Final = 10_240
 
 def raise_descriptor_limit() -> None:
     """Raises the soft limit on open files to the hard limit."""
-    limit, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if limit != hard:
-        wanted = max(limit, _OPEN_MAX) if hard == resource.RLIM_INFINITY else hard
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft_limit != hard_limit:
+        new_limit = max(soft_limit, _OPEN_MAX) if hard_limit == resource.RLIM_INFINITY else hard_limit
+        resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard_limit))
 
 
 @contextmanager
-def short_pauses() -> Iterator[None]:
+def tune_for_low_latency() -> Iterator[None]:
     """Tunes garbage collection and thread switching for low latency, during the block."""
     interval_s, thresholds = sys.getswitchinterval(), gc.get_threshold()
     sys.setswitchinterval(SWITCH_INTERVAL_S)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.router.wire.status import ResourceUse
-from quorate.shards.runtime.process.round_pacing import queued_s
+from quorate.shards.runtime.process.round_pacing import read_cpu_wait_s
 
 WINDOW_S: Final = 1.0
 """The shortest time over which CPU usage is averaged."""
@@ -21,10 +21,10 @@ class ProcessUsage:
     """Measures the memory and CPU use of this process. Create it before the Raft groups are loaded, because
     only memory that is allocated later is attributed to them."""
 
-    __slots__ = ("_cpu_s", "_first_bytes", "_percent", "_since_s")
+    __slots__ = ("_baseline_bytes", "_cpu_s", "_percent", "_since_s")
 
     def __init__(self) -> None:
-        self._first_bytes: Final = resident_bytes()
+        self._baseline_bytes: Final = resident_bytes()
         self._since_s = time.monotonic()
         self._cpu_s = time.process_time()
         self._percent: float | None = None
@@ -35,7 +35,7 @@ class ProcessUsage:
 
     def queued_ms(self) -> int:
         """The total time that the calling thread has waited for a CPU; 0 if the system does not report it."""
-        return int(queued_s() * 1000)
+        return int(read_cpu_wait_s() * 1000)
 
     def describe(self, groups: int) -> ResourceUse:
         """Returns the memory and CPU time of a node with ``groups`` replicas."""
@@ -46,7 +46,7 @@ class ProcessUsage:
         bytes_now = resident_bytes()
         return {
             "resident_bytes": bytes_now,
-            "group_bytes": max(0, bytes_now - self._first_bytes) // max(1, groups),
+            "group_bytes": max(0, bytes_now - self._baseline_bytes) // max(1, groups),
             "cpu_percent": self._percent,
             "cpu_s": round(cpu_s, 3),
         }

@@ -34,8 +34,8 @@ from quorate.shards.storage.store.directory import (
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
-_PREFIX: Final = "quorate-cache-"
-_SEEN: Final = struct.Struct(">q16s16s")
+_TEMP_PREFIX: Final = "quorate-cache-"
+_SEEN_RECORD: Final = struct.Struct(">q16s16s")
 _CRC_BYTES: Final = 4
 
 
@@ -47,39 +47,42 @@ class CacheDirectory:
         """Opens and locks ``path``, or a temporary directory if it is None. Raises :class:`DirectoryRefused`
         if the directory contains anything but a cache, and :class:`StoreFailed`."""
         self._is_temporary: Final = path is None
-        self.path: Final = _temporary() if path is None else path
+        self.path: Final = _create_temp_directory() if path is None else path
         self._settings: Final = replace(settings, is_cache=True)
         _check_is_cache(self.path)
         self._lock: Final = lock_directory(self.path)
-        self._mark: Final = NotesFile(self.path / CACHE_MARK)
-        self._pin: Final = os.open(self.path, os.O_RDONLY)
+        self._marker_file: Final = NotesFile(self.path / CACHE_MARK)
+        self._directory_fd: Final = os.open(self.path, os.O_RDONLY)
         with suppress(OSError):  # systemd-tmpfiles spares a locked directory, however old its files are.
-            fcntl.flock(self._pin, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        self._opened: tuple[StoreDirectory, RocksStore] | None = None
+            fcntl.flock(self._directory_fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._open_store: tuple[StoreDirectory, RocksStore] | None = None
 
     @property
-    def seen(self) -> Record | None:
+    def last_seen_record(self) -> Record | None:
         """The newest journal record that the previous process in this directory saw; None if that is not
         known."""
-        data = self._mark.read(0, _CRC_BYTES + _SEEN.size)
+        data = self._marker_file.read(0, _CRC_BYTES + _SEEN_RECORD.size)
         content = data[_CRC_BYTES:]
-        if len(content) < _SEEN.size or crc32c(content).to_bytes(_CRC_BYTES, "big") != data[:_CRC_BYTES]:
+        if (
+            len(content) < _SEEN_RECORD.size
+            or crc32c(content).to_bytes(_CRC_BYTES, "big") != data[:_CRC_BYTES]
+        ):
             return None
-        seq, writer, cluster = _SEEN.unpack(content)
+        seq, writer, cluster = _SEEN_RECORD.unpack(content)
         return Record(seq, writer, cluster, 0, 0)
 
-    def note_seen(self, seen: Record) -> None:
+    def save_seen_record(self, record: Record) -> None:
         """Saves the identity of the newest journal record that this process has seen, for the next start.
         Does not sync. Raises :class:`StoreFailed` if the write fails or the directory was deleted; an idle
         standby would otherwise notice the deletion only when it takes over."""
-        if not is_cache(self.path) or (self._opened is not None and not (self.path / "rows").is_dir()):
+        if not is_cache(self.path) or (self._open_store is not None and not (self.path / "rows").is_dir()):
             raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
-        content = _SEEN.pack(seen.seq, seen.writer, seen.cluster)
-        self._mark.write(0, crc32c(content).to_bytes(_CRC_BYTES, "big") + content)
+        content = _SEEN_RECORD.pack(record.seq, record.writer, record.cluster)
+        self._marker_file.write(0, crc32c(content).to_bytes(_CRC_BYTES, "big") + content)
 
     def new_store(self) -> RocksStore:
         """Discards the store, and opens an empty one. Raises :class:`StoreFailed`."""
-        self._discard()
+        self._discard_store()
         try:
             directory = StoreDirectory.open(self.path / "rows", NODE_NAME)
         except (DirectoryRefused, StoreDamaged) as error:
@@ -89,22 +92,22 @@ class CacheDirectory:
         except BaseException:
             directory.close()
             raise
-        self._opened = directory, store
+        self._open_store = directory, store
         return store
 
     def close(self) -> None:
         """Deletes the store, and also the directory if it is temporary."""
-        self._discard()
-        self._mark.close()
-        os.close(self._pin)
+        self._discard_store()
+        self._marker_file.close()
+        os.close(self._directory_fd)
         if self._is_temporary:
             shutil.rmtree(self.path, ignore_errors=True)
         self._lock.release()
 
-    def _discard(self) -> None:
-        if self._opened is not None:
-            (directory, store), self._opened = self._opened, None
-            store.space.gives_up = True
+    def _discard_store(self) -> None:
+        if self._open_store is not None:
+            (directory, store), self._open_store = self._open_store, None
+            store.space.is_stopping = True
             # Errors do not matter, because the journal in PostgreSQL has all the data.
             with suppress(StoreFailed, StoreDamaged):
                 store.close()
@@ -125,23 +128,29 @@ def _check_is_cache(path: Path) -> None:
             "choose another --data, or leave it out; `quorate snapshot save` and `quorate snapshot restore "
             f"{DATABASE_FLAGS}` move a cluster into a database"
         )
-    others = [name for name in names if name not in ("lock", "lost+found") and not name.startswith(".")]
-    if others and not (is_cache(path) and "lock" in names):
-        raise DirectoryRefused(f"{path} has other files ({others[0]}): give the cache a directory of its own")
+    other_files = [name for name in names if name not in ("lock", "lost+found") and not name.startswith(".")]
+    if other_files and not (is_cache(path) and "lock" in names):
+        raise DirectoryRefused(
+            f"{path} has other files ({other_files[0]}): give the cache a directory of its own"
+        )
 
 
-def _temporary() -> Path:
+def _create_temp_directory() -> Path:
     """Creates a temporary cache directory. Also deletes the cache directories that this user's killed
     processes have left behind."""
     try:
-        for left in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
+        for leftover in Path(tempfile.gettempdir()).glob(f"{_TEMP_PREFIX}*"):
             # Skip a directory that is in use, or that another process is deleting.
             with suppress(OSError, DirectoryRefused):
-                if not left.is_symlink() and left.stat().st_uid == os.geteuid() and is_cache(left):
-                    lock = lock_directory(left)
-                    shutil.rmtree(left, ignore_errors=True)
+                if (
+                    not leftover.is_symlink()
+                    and leftover.stat().st_uid == os.geteuid()
+                    and is_cache(leftover)
+                ):
+                    lock = lock_directory(leftover)
+                    shutil.rmtree(leftover, ignore_errors=True)
                     lock.release()
-        return Path(tempfile.mkdtemp(prefix=_PREFIX))
+        return Path(tempfile.mkdtemp(prefix=_TEMP_PREFIX))
     except OSError as error:
         raise DirectoryRefused(
             f"cannot create a temporary directory for the cache: {error.strerror}; name one with --data"

@@ -17,23 +17,23 @@ from psycopg import pq
 
 from quorate.shards.storage.database.journal import JournalError, NoJournal, Refused
 from quorate.shards.storage.database.primary import (
-    READ_ONLY,
-    ROUND_S,
+    READ_ONLY_MESSAGE,
+    REDIAL_INTERVAL_S,
     Primary,
-    find_other,
+    find_other_primary,
     find_primary,
-    one_line,
+    to_one_line,
 )
-from quorate.shards.storage.database.url import BadUrl, parse_url, place_of
+from quorate.shards.storage.database.url import BadUrl, format_location, parse_url
 
 __all__ = ["BadUrl", "DatabaseConnection", "Rows", "parse_url"]
 
-PATIENCE_MAX_S: Final = 60.0
-SILENT_S: Final = 0.5
+STATEMENT_TIMEOUT_MAX_S: Final = 60.0
+PRIMARY_SEARCH_AFTER_S: Final = 0.5
 """After a statement has taken this time, the connection looks for a new primary."""
-_WATCH_S: Final = 0.1
+_POLL_INTERVAL_S: Final = 0.1
 _BINARY: Final = pq.Format.BINARY
-_MISSING: Final = ("3F000", "42883", "42P01")
+_MISSING_OBJECT_CODES: Final = ("3F000", "42883", "42P01")
 """PostgreSQL's error codes (SQLSTATE) for a missing schema, function and table."""
 _READ_ONLY: Final = "25006"
 _NOT_PERMITTED: Final = "42501"
@@ -44,32 +44,32 @@ Rows = list[list[bytes]]
 
 class DatabaseConnection:
     """A connection to PostgreSQL's primary that is opened on demand, and again after each error. Only one
-    thread may use it, but any thread may call :meth:`hurry`.
+    thread may use it, but any thread may call :meth:`set_final_deadline`.
 
     Statements block in libpq, so each statement takes the GIL from the engine's thread only once. Watcher
     threads shut the socket down if a statement takes too long, or if another server has become the primary.
     """
 
-    def __init__(self, url: str, patience_s: float) -> None:
-        """``patience_s`` is the timeout of a statement. It doubles for a statement that has exceeded it, so
+    def __init__(self, url: str, timeout_s: float) -> None:
+        """``timeout_s`` is the timeout of a statement. It doubles for a statement that has exceeded it, so
         that a slow database is still usable. Raises :class:`BadUrl` if ``url`` is invalid."""
         self._parameters: Final = parse_url(url)
-        self.place = place_of(self._parameters)
+        self.place = format_location(self._parameters)
         """The server and the database, for messages."""
-        self._patience_s: Final = patience_s
-        self._limits_s: Final[dict[bytes, float]] = {}
+        self._timeout_s: Final = timeout_s
+        self._timeouts_by_sql: Final[dict[bytes, float]] = {}
         self._primary: Primary | None = None
         self._preferred: Primary | None = None
         """The server to prefer on the next connect: the last primary, or its successor. Its connection may be
         closed."""
-        self._sought = 0
+        self._sought_timeline = 0
         self._socket: socket.socket | None = None
         """A duplicate of the connection's socket, which the watcher threads use to abort a statement."""
         self._lock: Final = threading.Lock()
-        self._began_s = self._due_s = self._end_s = math.inf
+        self._began_s = self._deadline_s = self._final_deadline_s = math.inf
         self._warning = self._successor = ""
         self._closed: Final = threading.Event()
-        for work in (self._watch_time, self._watch_primary, self._watch_others):
+        for work in (self._watch_deadlines, self._watch_primary, self._search_other_primaries):
             threading.Thread(target=work, name="database watch", daemon=True).start()
 
     @property
@@ -77,14 +77,14 @@ class DatabaseConnection:
         """Whether the last statement succeeded."""
         return self._primary is not None
 
-    def hurry(self, limit_s: float) -> None:
+    def set_final_deadline(self, limit_s: float) -> None:
         """Sets a deadline ``limit_s`` seconds from now. Any statement that has not finished by then fails."""
-        self._end_s = time.monotonic() + limit_s
+        self._final_deadline_s = time.monotonic() + limit_s
 
     def seek(self, timeline: int) -> None:
         """Starts a background search for another primary on PostgreSQL timeline ``timeline`` or later. The
         connection switches to that server as soon as it answers. A ``timeline`` of 0 stops the search."""
-        self._sought = timeline
+        self._sought_timeline = timeline
 
     def close(self) -> None:
         """Closes the connection permanently."""
@@ -98,48 +98,54 @@ class DatabaseConnection:
                 self._primary.connection.close()
                 self._socket.close()
             self._primary = self._socket = None
-            self._sought = 0
+            self._sought_timeline = 0
 
     def run(self, sql: bytes, values: Sequence[bytes] | None = None) -> Rows:
         """Runs ``sql`` as one transaction, and returns its rows. With ``values``, it is a single statement
         with binary parameters and results. Without, it may have several statements, and the rows of the last
         are returned as text. Raises :class:`JournalError` if it fails."""
-        wire = (self._primary or self._connect()).connection.pgconn
-        limit_s, began_s, self._warning = self._limits_s.get(sql, self._patience_s), time.monotonic(), ""
-        self._began_s, self._due_s = began_s, began_s + limit_s
+        pgconn = (self._primary or self._connect()).connection.pgconn
+        limit_s, began_s, self._warning = (
+            self._timeouts_by_sql.get(sql, self._timeout_s),
+            time.monotonic(),
+            "",
+        )
+        self._began_s, self._deadline_s = began_s, began_s + limit_s
         try:
             if values is None:
-                result = wire.exec_(sql)
+                result = pgconn.exec_(sql)
             else:
-                result = wire.exec_params(sql, values, None, [_BINARY] * len(values), _BINARY)
+                result = pgconn.exec_params(sql, values, None, [_BINARY] * len(values), _BINARY)
         except psycopg.Error as error:
             self.disconnect()
-            raise JournalError(self._text(str(error))) from None
+            raise JournalError(self._format_error(str(error))) from None
         finally:
-            self._began_s = self._due_s = math.inf
-        took_s = time.monotonic() - began_s
+            self._began_s = self._deadline_s = math.inf
+        elapsed_s = time.monotonic() - began_s
         if result.status in (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK) and not self._warning:
-            if limit_s > self._patience_s and took_s < limit_s / 4:
-                self._limits_s[sql] = limit_s / 2
+            if limit_s > self._timeout_s and elapsed_s < limit_s / 4:
+                self._timeouts_by_sql[sql] = limit_s / 2
             columns = range(result.nfields)
-            return [[result.get_value(y, x) or b"" for x in columns] for y in range(result.ntuples)]
-        failure = self._failure(result)
+            return [
+                [result.get_value(row, column) or b"" for column in columns] for row in range(result.ntuples)
+            ]
+        failure = self._make_error(result)
         self.disconnect()
         if self._successor:
-            raise JournalError(self._text(f"a new primary answers at {self._successor}"))
-        if took_s >= limit_s:
-            self._limits_s[sql] = min(2 * limit_s, max(PATIENCE_MAX_S, self._patience_s))
-            raise JournalError(self._text(f"no answer within {limit_s:g} s"))
+            raise JournalError(self._format_error(f"a new primary answers at {self._successor}"))
+        if elapsed_s >= limit_s:
+            self._timeouts_by_sql[sql] = min(2 * limit_s, max(STATEMENT_TIMEOUT_MAX_S, self._timeout_s))
+            raise JournalError(self._format_error(f"no answer within {limit_s:g} s"))
         raise failure
 
-    def _failure(self, result: pq.abc.PGresult) -> JournalError:
+    def _make_error(self, result: pq.abc.PGresult) -> JournalError:
         code = (result.error_field(pq.DiagnosticField.SQLSTATE) or b"").decode()
-        said = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
-        text = self._text(said.decode(errors="replace") or self._warning)
-        if code in _MISSING:
+        message = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
+        text = self._format_error(message.decode(errors="replace") or self._warning)
+        if code in _MISSING_OBJECT_CODES:
             return NoJournal(text)
         if code == _READ_ONLY:
-            return Refused(f"{text}; {READ_ONLY}")
+            return Refused(f"{text}; {READ_ONLY_MESSAGE}")
         if code == _NOT_PERMITTED:
             return Refused(f"{text}; grant the role that right")
         if code == _LOCKED:  # A commit keeps its locks while it waits for a replica, even without its client.
@@ -149,15 +155,17 @@ class DatabaseConnection:
             )
         return JournalError(text)
 
-    def _text(self, said: str) -> str:
-        return f"database {self.place}: {one_line(said)}"
+    def _format_error(self, message: str) -> str:
+        return f"database {self.place}: {to_one_line(message)}"
 
     def _connect(self) -> Primary:
-        primary = find_primary(self._parameters, self._preferred, lambda: time.monotonic() >= self._end_s)
+        primary = find_primary(
+            self._parameters, self._preferred, lambda: time.monotonic() >= self._final_deadline_s
+        )
         if primary is None:
-            raise JournalError(self._text("no connection before this process stopped"))
+            raise JournalError(self._format_error("no connection before this process stopped"))
         connection = primary.connection
-        connection.add_notice_handler(self._notice)
+        connection.add_notice_handler(self._on_notice)
         with self._lock:
             self._primary, self._socket = primary, socket.socket(fileno=os.dup(connection.fileno()))
         self.place, self._preferred, self._successor = primary.place, primary, ""
@@ -165,63 +173,67 @@ class DatabaseConnection:
             self.run(b"SET standard_conforming_strings = on")  # pgbouncer keeps this setting for its client.
         return primary
 
-    def _notice(self, notice: psycopg.errors.Diagnostic) -> None:
+    def _on_notice(self, notice: psycopg.errors.Diagnostic) -> None:
         """Records PostgreSQL's warning that a commit may not be replicated. A commit whose wait for its
         synchronous replica was cancelled reports success with only this warning. The warning has no code of
         its own, and the server may translate it. Other warnings, such as those about wraparound, are
         ignored."""
-        said = notice.message_primary or "a warning"
-        is_about_replica = notice.source_file == "syncrep.c" or "synchronous replication" in said
+        message = notice.message_primary or "a warning"
+        is_about_replica = notice.source_file == "syncrep.c" or "synchronous replication" in message
         if notice.severity_nonlocalized == "WARNING" and is_about_replica:
-            self._warning = said
+            self._warning = message
 
-    def _watch_time(self) -> None:
-        while not self._closed.wait(_WATCH_S):
+    def _watch_deadlines(self) -> None:
+        while not self._closed.wait(_POLL_INTERVAL_S):
             with self._lock:
-                if time.monotonic() >= min(self._due_s, self._end_s):
-                    self._shut_down()
+                if time.monotonic() >= min(self._deadline_s, self._final_deadline_s):
+                    self._shut_down_socket()
 
     def _watch_primary(self) -> None:
         """Searches for a new primary while a statement gets no answer. A failed host sends no error, and
         waiting for the statement's timeout would let leases expire."""
-        while not self._closed.wait(_WATCH_S):
-            previous = self._primary
-            if previous is None or self._is_answering():
+        while not self._closed.wait(_POLL_INTERVAL_S):
+            current_primary = self._primary
+            if current_primary is None or self._is_answering():
                 continue
             with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
-                self._move(previous, find_primary(self._parameters, previous, self._is_answering))
-            self._closed.wait(ROUND_S - _WATCH_S)
+                self._switch_primary(
+                    current_primary, find_primary(self._parameters, current_primary, self._is_answering)
+                )
+            self._closed.wait(REDIAL_INTERVAL_S - _POLL_INTERVAL_S)
 
-    def _watch_others(self) -> None:
+    def _search_other_primaries(self) -> None:
         """Runs the search that :meth:`seek` requests. It has its own thread, because an unresponsive host
         prolongs this search, which must not delay :meth:`_watch_primary`."""
-        while not self._closed.wait(_WATCH_S):
-            previous, sought = self._primary, self._sought
-            if previous is None or not sought:
+        while not self._closed.wait(_POLL_INTERVAL_S):
+            current_primary, timeline = self._primary, self._sought_timeline
+            if current_primary is None or not timeline:
                 continue
-            is_over = partial(self._has_changed, previous, sought)
+            is_over = partial(self._is_search_obsolete, current_primary, timeline)
             with suppress(JournalError):  # Usually there is no other primary.
-                self._move(previous, find_other(self._parameters, previous, sought, is_over))
-            self._closed.wait(ROUND_S - _WATCH_S)
+                self._switch_primary(
+                    current_primary, find_other_primary(self._parameters, current_primary, timeline, is_over)
+                )
+            self._closed.wait(REDIAL_INTERVAL_S - _POLL_INTERVAL_S)
 
-    def _has_changed(self, primary: Primary, sought: int) -> bool:
-        return self._primary is not primary or self._sought != sought
+    def _is_search_obsolete(self, primary: Primary, timeline: int) -> bool:
+        return self._primary is not primary or self._sought_timeline != timeline
 
-    def _move(self, previous: Primary, found: Primary | None) -> None:
+    def _switch_primary(self, old_primary: Primary, new_primary: Primary | None) -> None:
         """Switches to the server that a search has found, if it is not the current one. The running or next
         statement fails, and the reconnect prefers the new server."""
-        if found is None:
+        if new_primary is None:
             return
-        found.connection.close()
+        new_primary.connection.close()
         with self._lock:
-            if found.started != previous.started and self._primary is previous:
-                self._preferred, self._successor = found, found.place
-                self._shut_down()
+            if new_primary.started != old_primary.started and self._primary is old_primary:
+                self._preferred, self._successor = new_primary, new_primary.place
+                self._shut_down_socket()
 
     def _is_answering(self) -> bool:
-        return time.monotonic() < self._began_s + SILENT_S
+        return time.monotonic() < self._began_s + PRIMARY_SEARCH_AFTER_S
 
-    def _shut_down(self) -> None:
+    def _shut_down_socket(self) -> None:
         if self._socket is not None:
             with suppress(OSError):  # The server has closed it already.
                 self._socket.shutdown(socket.SHUT_RDWR)

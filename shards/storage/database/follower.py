@@ -19,20 +19,20 @@ from quorate.shards.storage.database.journal import (
     Record,
 )
 from quorate.shards.storage.database.shipping import Cache
-from quorate.shards.storage.database.steps import LAST, RECORD_BYTES, Step, steps_of
+from quorate.shards.storage.database.steps import LAST_PART, RECORD_OVERHEAD_BYTES, Step, decode_message
 from quorate.shards.storage.store.batch import RocksBatch
 from quorate.shards.storage.store.rocks import RocksStore
 
 BEHIND_BYTES: Final = 256 << 10
 """If one read from the journal returns at least this many bytes, the journal probably has more records."""
-STALL_MS: Final = 5
-_DAMAGED: Final = (
+WRITE_RETRY_MS: Final = 5
+_DAMAGED_ADVICE: Final = (
     "the database is damaged; if a process is still active, keep it running, run `quorate snapshot save`, "
     "and restore that backup into another schema; if none is, restore an earlier dump or backup"
 )
 
 
-class Caches(Protocol):
+class CacheProvider(Protocol):
     """Provides the local store into which the journal is replayed."""
 
     def new_store(self) -> RocksStore:
@@ -47,10 +47,14 @@ class Follower:
     seen, so that it notices when the database has lost records."""
 
     def __init__(
-        self, journal: Journal, caches: Caches, seen: Record | None = None, growth: Growth | None = None
+        self,
+        journal: Journal,
+        cache_provider: CacheProvider,
+        seen: Record | None = None,
+        growth: Growth | None = None,
     ) -> None:
         self._journal: Final = journal
-        self._caches: Final = caches
+        self._cache_provider: Final = cache_provider
         self._growth: Final = growth or Growth()
         self.seen = seen
         """The newest record that this process has seen, perhaps in an earlier start."""
@@ -63,9 +67,9 @@ class Follower:
         """Whether the journal probably has more records."""
         self.has_resigned = False
         """Whether the process that wrote the record ``last`` has logged that it stopped."""
-        self.began = 0
+        self.start_seq = 0
         """The sequence number of the record with which the replay began."""
-        self._bodies: list[bytes] = []
+        self._partial_message: list[bytes] = []
         """The record bodies read so far of a message that spans several records."""
 
     def reset(self) -> None:
@@ -73,7 +77,7 @@ class Follower:
         self.last = self.cache = None
         self.is_whole = self.has_resigned = False
         self.is_behind = True
-        self._bodies = []
+        self._partial_message = []
 
     def check_cluster(self, head: Record) -> None:
         """Compares the cluster id in the journal's newest record, ``head``, with the one that this process
@@ -91,66 +95,72 @@ class Follower:
                 f"{seen.cluster.hex()}: check --database and --database-schema, or start with an empty --data"
             )
 
-    async def follow(self, head: Record) -> bool:
+    async def replay_next(self, head: Record) -> bool:
         """Replays the next records of the journal, and returns whether there were any. ``head`` is the
         journal's newest record as of a recent poll.
 
         Raises :class:`JournalError`, :class:`Incompatible` and :class:`StoreFailed`.
         """
         last = self.last
-        records = await (self._begin(head) if last is None else self._journal.since(last.seq))
+        records = await (
+            self._read_first_records(head) if last is None else self._journal.read_since(last.seq)
+        )
         if last is not None and records:
             first, *records = records
-            self._saw(first)
+            self._update_seen(first)
             if (first.seq, first.writer) != (last.seq, last.writer):
                 self.reset()  # The last replayed record was deleted, or replaced by a different record.
                 return True
         size = 0
         for record in records:
-            if not self._continues(record):
+            if not self._can_replay(record):
                 await self._check_gap(record)
                 self.reset()
                 return True
-            await self._take(record)
-            size += len(record.body) + RECORD_BYTES
+            await self._apply_record(record)
+            size += len(record.body) + RECORD_OVERHEAD_BYTES
         self._growth.entered_bytes += size
         self.is_behind = size >= BEHIND_BYTES
         return size > 0
 
-    def _continues(self, record: Record) -> bool:
+    def _can_replay(self, record: Record) -> bool:
         """Whether ``record`` directly continues the replay. It does not after a gap, or at the end of a
         recovery, whose copy of the store replaces all earlier records."""
         last = self.last
         if last is None:
             return True
-        return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self.began)
+        return record.seq == last.seq + 1 and (
+            record.cluster == last.cluster or record.base == self.start_seq
+        )
 
     async def _check_gap(self, record: Record) -> None:
         """Raises :class:`JournalError` if the gap before ``record`` means that the journal is damaged, so
         that a new replay would stop there too. A gap before the last copy of the store is normal, because
         appends delete those records."""
-        missing = record.seq - 1
-        is_gap = self.last is not None and self.last.seq < missing
-        if is_gap and (await self._journal.look()).head.base <= missing:
-            raise JournalError(f"the journal lacks record {missing}: {_DAMAGED}")
+        missing_seq = record.seq - 1
+        is_gap = self.last is not None and self.last.seq < missing_seq
+        if is_gap and (await self._journal.look()).head.base <= missing_seq:
+            raise JournalError(f"the journal lacks record {missing_seq}: {_DAMAGED_ADVICE}")
 
-    async def _begin(self, head: Record) -> Sequence[Record]:
+    async def _read_first_records(self, head: Record) -> Sequence[Record]:
         """Returns the first records to replay: the start of the journal's last complete copy of the store."""
         if not head.base:
             return ()
         if self.seen is not None and self.seen.seq < head.base:
-            for record in (await self._journal.since(self.seen.seq))[:1]:
-                self._saw(record, only_compare=True)
-        records = [record for record in await self._journal.since(head.base - 1) if record.seq >= head.base]
+            for record in (await self._journal.read_since(self.seen.seq))[:1]:
+                self._update_seen(record, only_compare=True)
+        records = [
+            record for record in await self._journal.read_since(head.base - 1) if record.seq >= head.base
+        ]
         if not records or records[0].seq != head.base:
             raise JournalError(
                 f"the journal lacks record {head.base}, with which its last copy begins; if it comes from a "
-                f"dump, wait until that is restored whole; otherwise {_DAMAGED}"
+                f"dump, wait until that is restored whole; otherwise {_DAMAGED_ADVICE}"
             )
-        self.began = head.base
+        self.start_seq = head.base
         return records
 
-    def _saw(self, record: Record, *, only_compare: bool = False) -> None:
+    def _update_seen(self, record: Record, *, only_compare: bool = False) -> None:
         seen = self.seen
         if seen is None or (record.cluster == seen.cluster and record.seq > seen.seq):
             if not only_compare:
@@ -158,21 +168,24 @@ class Follower:
         elif (record.cluster, record.seq) == (seen.cluster, seen.seq) and record.writer != seen.writer:
             self.seen = seen._replace(seq=DIVERGED)
 
-    async def _take(self, record: Record) -> None:
-        self._saw(record)
+    async def _apply_record(self, record: Record) -> None:
+        self._update_seen(record)
         if self.last is not None and record.writer != self.last.writer:
-            self._bodies, self.has_resigned = [], False  # The previous writer may have died within a message.
+            self._partial_message, self.has_resigned = (
+                [],
+                False,
+            )  # The previous writer may have died within a message.
         if self.cache is not None:
-            self.cache.written_bytes += len(record.body) + RECORD_BYTES
+            self.cache.written_bytes += len(record.body) + RECORD_OVERHEAD_BYTES
         if record.body:
-            self._bodies.append(record.body)
-            if record.body.startswith(LAST):
-                bodies, self._bodies = self._bodies, []
-                for step in steps_of(bodies, record.seq):
-                    await self._replay(step)
+            self._partial_message.append(record.body)
+            if record.body.startswith(LAST_PART):
+                bodies, self._partial_message = self._partial_message, []
+                for step in decode_message(bodies, record.seq):
+                    await self._apply_step(step)
         self.last = record._replace(body=b"")
 
-    async def _replay(self, step: Step) -> None:
+    async def _apply_step(self, step: Step) -> None:
         cache = self.cache
         if isinstance(step, steps.Identity):
             if step.level > LEVEL:
@@ -180,7 +193,7 @@ class Follower:
                     f"the cluster has level {step.level}, but this release knows levels up to {LEVEL}: use "
                     "the release of Quorate that wrote it, or a later one"
                 )
-            self.cache = cache or Cache(self._caches.new_store(), step)
+            self.cache = cache or Cache(self._cache_provider.new_store(), step)
             self.cache.identity = step
         elif cache is None:
             raise Incompatible("the journal's last copy does not begin with an identity: restore a backup")
@@ -204,4 +217,4 @@ class Follower:
         while not batch.is_empty and not store.write(batch):
             if store.space.free < store.space.reserve:
                 raise StoreFull("the disk of the cache is full: free some space, or choose another --data")
-            await self._caches.sleep(STALL_MS)
+            await self._cache_provider.sleep(WRITE_RETRY_MS)

@@ -1,7 +1,7 @@
 """The interface to the journal: a sequence of records in a database, plus a status report from each process.
 
 Its methods are coroutines so that the simulator can delay them. With a real database they block their thread,
-and :func:`finish` runs them.
+and :func:`run_blocking` runs them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DIVERGED: Final = 1 << 62
 record that the process saw with a different one."""
 ACCEPTS_LOSS: Final = "which accepts the loss and raises the fencing tokens"
 """A message that contains this text describes a problem that only ``quorate recover`` can resolve."""
-RECOVER: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
+RECOVER_ADVICE: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
 
 
 class JournalError(Exception):
@@ -118,13 +118,13 @@ class Journal(Protocol):
         """Stores ``report``, deletes the reports with the ids in ``forget``, and returns the journal's
         current state."""
 
-    async def since(self, seq: int) -> Sequence[Record]:
+    async def read_since(self, seq: int) -> Sequence[Record]:
         """Returns the records from ``seq`` on, in order, up to a few megabytes. The body of record ``seq`` is
         omitted. Records before the newest ``base`` may be missing."""
 
-    async def append(self, record: Record, former: bytes, timeline: int) -> None:
+    async def append(self, record: Record, previous_writer: bytes, timeline: int) -> None:
         """Commits ``record``. Fails unless the journal's newest record directly precedes it and was written
-        by ``former``, and the database is on ``timeline``."""
+        by ``previous_writer``, and the database is on ``timeline``."""
 
     def seek(self, timeline: int) -> None:
         """Until the next :meth:`look`, searches in the background for another primary, on ``timeline`` or a
@@ -139,22 +139,22 @@ def is_ahead(report: Report, head: Record) -> bool:
     return is_successor(report.cluster, head.cluster)
 
 
-def witness(state: JournalState) -> str:
+def describe_lost_records(state: JournalState) -> str:
     """Returns an error message if some process has seen records that the journal lacks; otherwise an empty
     string."""
     for report in state.reports:
         if is_ahead(report, state.head):
-            lost = f"the database has lost records that {report.name} has seen, by a failover or a restore"
+            problem = f"the database has lost records that {report.name} has seen, by a failover or a restore"
             if report.cluster == state.head.cluster:
-                return f"{lost}; if no process sends them again, {RECOVER}"
+                return f"{problem}; if no process sends them again, {RECOVER_ADVICE}"
             return (
-                f"{lost}, or {report.name} belongs to a copy of this database; if it does, stop it and "
-                f"delete its rows from the table `processes`; otherwise {RECOVER}"
+                f"{problem}, or {report.name} belongs to a copy of this database; if it does, stop it and "
+                f"delete its rows from the table `processes`; otherwise {RECOVER_ADVICE}"
             )
     return ""
 
 
-def objection(state: JournalState, is_lossless: bool) -> str:
+def find_takeover_obstacle(state: JournalState, is_lossless: bool) -> str:
     """Returns the reason why the journal may lack acknowledged records, so that no process may take it over.
     Returns an empty string if a takeover is safe. ``is_lossless`` says that the operator has declared that
     failovers lose nothing."""
@@ -163,24 +163,24 @@ def objection(state: JournalState, is_lossless: bool) -> str:
     if state.is_copy:
         return (
             "the database was restored from a dump and lacks all later writes, or a tool such as pg_repack "
-            f"has rewritten the journal; in both cases, {RECOVER}"
+            f"has rewritten the journal; in both cases, {RECOVER_ADVICE}"
         )
     if state.head.timeline != state.timeline and not is_lossless:
         return (
             f"the database went from timeline {state.head.timeline} to {state.timeline}, by a failover or a "
             "restore, and only the process that was active knows whether writes are missing; if that process "
-            f"is gone, {RECOVER}; only if it was a failover to a synchronous replica, and no restore, use "
+            f"is gone, {RECOVER_ADVICE}; only if it was a failover to a synchronous replica, and no restore, use "
             "--database-failover lossless"
         )
-    return witness(state)
+    return describe_lost_records(state)
 
 
-def finish(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine to completion without an event loop, and returns its result. Everything that it awaits
     must block instead of yielding."""
     try:
         coroutine.send(None)
-    except StopIteration as end:
-        result: T = end.value
+    except StopIteration as stop:
+        result: T = stop.value
         return result
     raise InvariantViolation("a coroutine of the journal waits for an event loop")

@@ -11,10 +11,10 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.shards.storage.database.follower import Caches, Follower
+from quorate.shards.storage.database.follower import CacheProvider, Follower
 from quorate.shards.storage.database.growth import Growth
 from quorate.shards.storage.database.journal import Journal, Record
-from quorate.shards.storage.database.steps import RECORD_BYTES
+from quorate.shards.storage.database.steps import RECORD_OVERHEAD_BYTES
 
 KEPT_BYTES: Final = 64 << 20
 
@@ -36,11 +36,11 @@ class KeptRecords:
         """Appends the next record, and drops the oldest records while the size limit is exceeded."""
         records = self._records
         if records:
-            self._bytes += len(record.body) + RECORD_BYTES
+            self._bytes += len(record.body) + RECORD_OVERHEAD_BYTES
         records.append(record)
         while self._bytes > self._limit_bytes:
             records.popleft()
-            self._bytes -= len(records[0].body) + RECORD_BYTES
+            self._bytes -= len(records[0].body) + RECORD_OVERHEAD_BYTES
 
     def clear(self) -> None:
         """Drops all records."""
@@ -51,8 +51,8 @@ class KeptRecords:
         """Returns the writer of record ``seq``, or of the newest kept record if ``seq`` is later than that.
         Returns None if ``seq`` is older than all kept records."""
         records = self._records
-        at = seq - records[0].seq
-        return None if at < 0 else records[min(at, len(records) - 1)].writer
+        position = seq - records[0].seq
+        return None if position < 0 else records[min(position, len(records) - 1)].writer
 
 
 class KeepingFollower(Follower):
@@ -60,7 +60,7 @@ class KeepingFollower(Follower):
     and have to resend them."""
 
     def __init__(
-        self, journal: Journal, caches: Caches, seen: Record | None, growth: Growth, kept_bytes: int
+        self, journal: Journal, caches: CacheProvider, seen: Record | None, growth: Growth, kept_bytes: int
     ) -> None:
         super().__init__(journal, caches, seen, growth)
         self.kept: Final = KeptRecords(kept_bytes)
@@ -70,6 +70,6 @@ class KeepingFollower(Follower):
         super().reset()
         self.kept.clear()
 
-    async def _take(self, record: Record) -> None:
-        await super()._take(record)
+    async def _apply_record(self, record: Record) -> None:
+        await super()._apply_record(record)
         self.kept.add(record)

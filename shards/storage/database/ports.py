@@ -30,25 +30,25 @@ class Ports(NamedTuple):
 
     def encode(self) -> str:
         """Encodes these fields as JSON, for the process's status report."""
-        told = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
-        more = {"format": self.format, "allows": self.allows, "machines": self.machines}
+        endpoints = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
+        capabilities = {"format": self.format, "allows": self.allows, "machines": self.machines}
         warnings = {"warnings": self.warnings} if self.warnings else {}
-        return json.dumps({**told, **more, **warnings})
+        return json.dumps({**endpoints, **capabilities, **warnings})
 
     @staticmethod
     def decode(text: str) -> Ports:
         """Decodes the JSON from a process's status report. An older release may send an empty text. Malformed
         text counts as empty too, because a stray row must not crash the processes that read it."""
         try:
-            told = json.loads(text)
+            fields = json.loads(text)
             return Ports(
-                addresses=dict(told.get("ports", {})),
-                hosts=told.get("hosts"),
-                relay_key=bytes.fromhex(told.get("key", "")),
-                format=int(told.get("format", 1)),
-                allows=tuple(told.get("allows", ())),
-                machines=tuple(told.get("machines", ())),
-                warnings=tuple(map(str, told.get("warnings", ()))),
+                addresses=dict(fields.get("ports", {})),
+                hosts=fields.get("hosts"),
+                relay_key=bytes.fromhex(fields.get("key", "")),
+                format=int(fields.get("format", 1)),
+                allows=tuple(fields.get("allows", ())),
+                machines=tuple(fields.get("machines", ())),
+                warnings=tuple(map(str, fields.get("warnings", ()))),
             )
         except (ValueError, TypeError, AttributeError):
             return Ports({}, None, b"", 1)

@@ -13,7 +13,7 @@ from importlib import resources
 from typing import Any, Final
 
 from quorate.shards.logs import log
-from quorate.shards.storage.database.connection import SILENT_S, DatabaseConnection, Rows
+from quorate.shards.storage.database.connection import PRIMARY_SEARCH_AFTER_S, DatabaseConnection, Rows
 from quorate.shards.storage.database.journal import (
     FORMAT,
     UNFINISHED,
@@ -24,25 +24,25 @@ from quorate.shards.storage.database.journal import (
     Record,
     Refused,
     Report,
-    objection,
+    find_takeover_obstacle,
 )
 from quorate.shards.storage.database.roles import ACTIVE
 
 _I64: Final = struct.Struct(">q")
 _I32: Final = struct.Struct(">i")
-_FIND: Final = b"""
+_FIND_SCHEMA_SQL: Final = b"""
 SELECT n.oid IS NOT NULL,
     EXISTS (SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_format'),
     EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname IN ('journal', 'processes'))
 FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1::text
 """
-_NAMESAKE: Final = b"""
+_FIND_CASE_VARIANT_SQL: Final = b"""
 SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
 WHERE lower(nspname) = $1::text AND proname = 'journal_format' AND nspname <> $1::text
 """
 _ROUTINES: Final = ("format", "begin", "first", "append", "since", "look", "free", "add_part", "timeline")
 """The names of the journal's SQL routines in all formats, without the prefix ``journal_``."""
-_LACKED: Final = b"""
+_MISSING_GRANTS_SQL: Final = b"""
 WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
 tables AS (
     SELECT c.oid, relname FROM pg_class c, place
@@ -89,7 +89,7 @@ _CALLS: Final = {
     },
 }
 """The SQL that calls each of the journal's routines, by format number and routine name."""
-_YES: Final = b"\1"
+_SQL_TRUE: Final = b"\1"
 
 
 class PostgresJournal:
@@ -100,111 +100,115 @@ class PostgresJournal:
         """``schema`` has only letters, digits, ``_`` and ``-``."""
         self.connection: Final = connection
         self.schema: Final = schema
-        self._quoted: Final = f'"{schema}"'
+        self._quoted_schema: Final = f'"{schema}"'
         self._format = 0
         """The journal's format, as detected on this connection; 0 until it is checked."""
         # List pg_temp last. Behind a connection pooler, another program's temporary table could otherwise
         # hide one of the journal's tables.
-        path = f"'{self._quoted}, pg_temp'"
+        path = f"'{self._quoted_schema}, pg_temp'"
         self._calls: Final = {
-            (number, name): call.format(schema=self._quoted, path=path).encode()
+            (number, name): call.format(schema=self._quoted_schema, path=path).encode()
             for number, calls in _CALLS.items()
             for name, call in calls.items()
         }
 
     @property
-    def _where(self) -> str:
+    def _location(self) -> str:
         return f"the schema {self.schema} of database {self.connection.place}"
 
     @property
-    def removal(self) -> str:
+    def drop_statements(self) -> str:
         """The SQL statements that delete the cluster's tables and routines, and leave the rest of the schema
         alone."""
-        routines = ", ".join(f"{self._quoted}.journal_{name}" for name in _ROUTINES)
-        tables = f"{self._quoted}.journal, {self._quoted}.processes"
+        routines = ", ".join(f"{self._quoted_schema}.journal_{name}" for name in _ROUTINES)
+        tables = f"{self._quoted_schema}.journal, {self._quoted_schema}.processes"
         return f"DROP TABLE {tables}; DROP ROUTINE IF EXISTS {routines}"
 
-    def _run(self, name: str, values: Sequence[bytes], of_format_1: Sequence[bytes] = ()) -> Rows:
+    def _call_routine(
+        self, name: str, values: Sequence[bytes], format_1_values: Sequence[bytes] = ()
+    ) -> Rows:
         if not (self._format and self.connection.is_connected):
             self._format = 0
-            self._format = self._check()
+            self._format = self._check_schema()
         if self._format == 1:
             try:
-                return self.connection.run(self._calls[1, name], [*values, *of_format_1])
+                return self.connection.run(self._calls[1, name], [*values, *format_1_values])
             except NoJournal:  # The migration drops the functions.
                 self._format = 0
-                if self._check() == 1:
+                if self._check_schema() == 1:
                     raise
             self._format = FORMAT
         return self.connection.run(self._calls[FORMAT, name], values)
 
-    def _ask(self, sql: bytes) -> Rows:
+    def _query_schema(self, sql: bytes) -> Rows:
         return self.connection.run(sql, [self.schema.encode()])
 
     def _read_format(self) -> int:
-        [[found]] = self.connection.run(f"SELECT {self._quoted}.journal_format()".encode())
-        return int(found)
+        [[format_number]] = self.connection.run(f"SELECT {self._quoted_schema}.journal_format()".encode())
+        return int(format_number)
 
-    def _check(self) -> int:
+    def _check_schema(self) -> int:
         """Checks the schema and the role's rights, and returns the format."""
-        [[_, has_format, has_tables]] = self._ask(_FIND)
-        if has_format != _YES:
-            if has_tables == _YES:
+        [[_, has_format, has_tables]] = self._query_schema(_FIND_SCHEMA_SQL)
+        if has_format != _SQL_TRUE:
+            if has_tables == _SQL_TRUE:
                 raise Incompatible(
-                    f"{self._where} has tables of another program: choose another --database-schema"
+                    f"{self._location} has tables of another program: choose another --database-schema"
                 )
-            for [name] in self._ask(_NAMESAKE):
+            for [name] in self._query_schema(_FIND_CASE_VARIANT_SQL):
                 raise Incompatible(
-                    f"{self._where} has no journal, but {name.decode()} has one, and --database-schema "
-                    f'counts in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted}'
+                    f"{self._location} has no journal, but {name.decode()} has one, and --database-schema "
+                    f'counts in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted_schema}'
                 )
-            raise NoJournal(f"{self._where} has no journal")
-        if lacked := self._ask(_LACKED):
-            remedy = "; ".join(one.decode() for [one] in lacked)
-            raise Refused(f"the role lacks rights in {self._where}; as its owner, run: {remedy}")
-        found = self._read_format()
-        if found not in _CALLS:
+            raise NoJournal(f"{self._location} has no journal")
+        if missing_grants := self._query_schema(_MISSING_GRANTS_SQL):
+            remedy = "; ".join(statement.decode() for [statement] in missing_grants)
+            raise Refused(f"the role lacks rights in {self._location}; as its owner, run: {remedy}")
+        format_number = self._read_format()
+        if format_number not in _CALLS:
             raise Incompatible(
-                f"{self._where} has format {found}, but this release reads formats up to {FORMAT}: use the "
+                f"{self._location} has format {format_number}, but this release reads formats up to {FORMAT}: use the "
                 "release of Quorate that wrote it, or a later one"
             )
-        return self._check_format_1() if found == 1 else found
+        return self._check_format_1() if format_number == 1 else format_number
 
     def _check_format_1(self) -> int:
-        [[is_owner, names_itself]] = self._ask(_CHECK_FORMAT_1)
-        if is_owner != _YES:
+        [[is_owner, has_current_name]] = self._query_schema(_CHECK_FORMAT_1)
+        if is_owner != _SQL_TRUE:
             raise Refused(
-                f"{self._where} has format 1, for which the role must own the schema and its tables: use "
+                f"{self._location} has format 1, for which the role must own the schema and its tables: use "
                 "their owner until `quorate cluster upgrade` has converted it"
             )
-        if names_itself == _YES:
+        if has_current_name == _SQL_TRUE:
             return 1
         # The schema was renamed, and its format 1 functions still refer to the old name.
         if not self.migrate():
-            raise JournalError(f"{self._where} was renamed; its conversion waits for a dump or a lock")
-        return self._check()
+            raise JournalError(f"{self._location} was renamed; its conversion waits for a dump or a lock")
+        return self._check_schema()
 
-    def _script(self, sql: str) -> None:
+    def _run_script(self, sql: str) -> None:
         """Runs SQL statements in the journal's schema, as one transaction. They are sent in a single message,
         so the commit does not have to wait for another message from this process."""
-        settings = f"SET LOCAL search_path = {self._quoted}, pg_temp; SET LOCAL lock_timeout = '1s'"
+        settings = f"SET LOCAL search_path = {self._quoted_schema}, pg_temp; SET LOCAL lock_timeout = '1s'"
         self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
 
     def migrate(self) -> bool:
         """Converts a journal of format 1 to the current format. Returns False if the tables are in use.
         Raises :class:`JournalError`."""
         self._format = 0
-        self._script(_source("migration.sql").replace("@schema.sql@", _source("schema.sql")))
+        self._run_script(
+            _read_sql_file("migration.sql").replace("@schema.sql@", _read_sql_file("schema.sql"))
+        )
         if self._read_format() == 1:
             return False
-        self._warn_of_subscribers(f"there, run `{self.removal}`, drop the empty schema, and load")
+        self._warn_of_subscribers(f"there, run `{self.drop_statements}`, drop the empty schema, and load")
         return True
 
     def _warn_of_subscribers(self, remedy: str) -> None:
-        published = f"SELECT 1 FROM pg_publication_tables WHERE schemaname = '{self.schema}'"
-        if self.connection.run(f"{published} AND tablename = 'journal'".encode()):
+        publication_query = f"SELECT 1 FROM pg_publication_tables WHERE schemaname = '{self.schema}'"
+        if self.connection.run(f"{publication_query} AND tablename = 'journal'".encode()):
             log.warning(
-                f"{self._where} has new tables, which its subscribers need: {remedy} "
+                f"{self._location} has new tables, which its subscribers need: {remedy} "
                 f"the output of `pg_dump --schema-only --schema {self.schema}`"
             )
 
@@ -213,20 +217,22 @@ class PostgresJournal:
         that may not create schemas can use an existing one. The record gets the current timeline, unless it
         is marked as unfinished. If another process creates the journal first, that journal is kept."""
         timeline = str(UNFINISHED) if first.timeline == UNFINISHED else "journal_begin()"
-        writer, cluster, body = (f"decode('{one.hex()}', 'hex')" for one in (first[1], first[2], first.body))
-        [[has_schema, has_format, _]] = self._ask(_FIND)
-        if has_format == _YES:
+        writer, cluster, body = (
+            f"decode('{value.hex()}', 'hex')" for value in (first[1], first[2], first.body)
+        )
+        [[has_schema, has_format, _]] = self._query_schema(_FIND_SCHEMA_SQL)
+        if has_format == _SQL_TRUE:
             return
         try:
-            self._script(
+            self._run_script(
                 "".join(
                     [
-                        "" if has_schema == _YES else f"CREATE SCHEMA {self._quoted};",
+                        "" if has_schema == _SQL_TRUE else f"CREATE SCHEMA {self._quoted_schema};",
                         # This statement fails if the role may not use the schema. Without it, the search path
                         # would fall through to pg_temp, and temporary tables would be created.
-                        f"SELECT to_regclass('{self._quoted}.journal');",
-                        _source("tables.sql"),
-                        _source("schema.sql"),
+                        f"SELECT to_regclass('{self._quoted_schema}.journal');",
+                        _read_sql_file("tables.sql"),
+                        _read_sql_file("schema.sql"),
                         "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
                         f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
                     ]
@@ -234,10 +240,10 @@ class PostgresJournal:
             )
         except Refused as error:
             raise Refused(
-                f"{error}; to create {self._where}, the role must own the schema, or be allowed to create it"
+                f"{error}; to create {self._location}, the role must own the schema, or be allowed to create it"
             ) from None
         except JournalError:
-            if self._ask(_FIND)[0][1] != _YES:
+            if self._query_schema(_FIND_SCHEMA_SQL)[0][1] != _SQL_TRUE:
                 raise
             return
         self._warn_of_subscribers("there, load")
@@ -246,10 +252,12 @@ class PostgresJournal:
         ports = "" if report is None else report.ports
         if report is not None and ports:
             report = report._replace(address=f"{report.address} {ports}", ports="")
-        values = [json.dumps(one, default=bytes.hex).encode() for one in (report, list(forget))]
-        [[answer]] = self._run("look", values)
-        seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
-        head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, written_on)
+        values = [json.dumps(value, default=bytes.hex).encode() for value in (report, list(forget))]
+        [[answer]] = self._call_routine("look", values)
+        seq, writer, cluster, base, record_timeline, age_ms, timeline, is_copy, size, reports = json.loads(
+            answer
+        )
+        head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, record_timeline)
         size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
         state = JournalState(
             head,
@@ -257,10 +265,10 @@ class PostgresJournal:
             timeline=timeline,
             is_copy=is_copy,
             size=size,
-            reports=[_report(one) for one in reports],
+            reports=[_decode_report(fields) for fields in reports],
             format=self._format,
         )
-        self.seek(0 if report is None or report.role == ACTIVE else _sought_by_standby(state))
+        self.seek(0 if report is None or report.role == ACTIVE else _standby_search_timeline(state))
         if report is not None and any(row.id == report.id and row.ports != ports for row in state.reports):
             self._store_address(report)
         return state
@@ -272,44 +280,46 @@ class PostgresJournal:
         address = f"convert_from(decode('{report.address.encode().hex()}', 'hex'), 'UTF8')"
         row = f"SELECT id FROM processes WHERE id = decode('{report.id.hex()}', 'hex') FOR UPDATE SKIP LOCKED"
         update = f"UPDATE processes SET address = {address} WHERE id IN ({row})"
-        self._script(f"SET LOCAL synchronous_commit = off; {update}")
+        self._run_script(f"SET LOCAL synchronous_commit = off; {update}")
 
     def seek(self, timeline: int) -> None:
         self.connection.seek(timeline)
 
-    async def since(self, seq: int) -> Sequence[Record]:
+    async def read_since(self, seq: int) -> Sequence[Record]:
         return [
-            Record(_I64.unpack(number)[0], writer, cluster, _I64.unpack(base)[0], _I32.unpack(line)[0], body)
-            for number, writer, cluster, base, line, body in self._run("since", [_I64.pack(seq)])
+            Record(
+                _I64.unpack(number)[0], writer, cluster, _I64.unpack(base)[0], _I32.unpack(timeline)[0], body
+            )
+            for number, writer, cluster, base, timeline, body in self._call_routine("since", [_I64.pack(seq)])
         ]
 
     async def append(self, record: Record, former: bytes, timeline: int) -> None:
-        seq, writer, cluster, base, written_on, body, turns = record
-        values = _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(written_on), body
-        self._run("append", [*values, former, _I32.pack(timeline)], [_YES if turns else b"\0"])
+        seq, writer, cluster, base, record_timeline, body, turns = record
+        values = _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(record_timeline), body
+        self._call_routine("append", [*values, former, _I32.pack(timeline)], [_SQL_TRUE if turns else b"\0"])
 
 
-def _sought_by_standby(state: JournalState) -> int:
+def _standby_search_timeline(state: JournalState) -> int:
     """Returns the lowest timeline that another primary must have for a standby to switch to it. Returns 0 if
     the standby should not search for another primary."""
-    if objection(state, is_lossless=False):
+    if find_takeover_obstacle(state, is_lossless=False):
         return state.timeline  # The active process may have chosen another server on this timeline.
     # If the journal is silent, this server may be a previous primary that still accepts writes, so search on
     # later timelines.
-    return state.timeline + 1 if state.head_age_ms > 1000 * SILENT_S else 0
+    return state.timeline + 1 if state.head_age_ms > 1000 * PRIMARY_SEARCH_AFTER_S else 0
 
 
-def is_published(connection: DatabaseConnection) -> bool:
+def publishes_all_tables(connection: DatabaseConnection) -> bool:
     """Whether the database has a logical replication publication for all tables. Its subscribers get the rows
     of each new table, and stop if they lack that table."""
     return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
 
 
-def _source(name: str) -> str:
+def _read_sql_file(name: str) -> str:
     return resources.files(__package__).joinpath(name).read_text(encoding="utf-8")
 
 
-def _report(fields: list[Any]) -> Report:
+def _decode_report(fields: list[Any]) -> Report:
     fields[0], fields[6] = bytes.fromhex(fields[0]), bytes.fromhex(fields[6])
     fields[2], _, ports = fields[2].partition(" ")
     return Report(*fields)._replace(ports=ports)

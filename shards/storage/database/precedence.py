@@ -7,14 +7,14 @@ from typing import Final
 
 from quorate.shards.storage.database.journal import Report
 from quorate.shards.storage.database.ports import Ports
-from quorate.shards.storage.database.reports import active_report, lacked_machines
-from quorate.shards.storage.database.roles import LOOK_MS, STANDBY, Roles
+from quorate.shards.storage.database.reports import active_report, find_missing_machines
+from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, STANDBY, Roles
 
-FRESH_MS: Final = 3 * LOOK_MS
+FRESH_MS: Final = 3 * REPORT_INTERVAL_MS
 """A standby whose report is older may have died together with the active process."""
 
 
-class Precedence:
+class TakeoverPriority:
     """Decides whether another standby is better suited to take over than this process. It runs on the same
     thread as :class:`Roles`."""
 
@@ -30,16 +30,18 @@ class Precedence:
         if state is None:
             return
         self._active = active_report(state) or self._active
-        own = [self._rank(one) for one in state.reports if one.id == roles.id]
-        able = [
-            self._rank(one)
-            for one in state.reports
-            if one.role == STANDBY and one.silent_ms <= FRESH_MS and one.lag_ms <= roles.settings.gone_ms
+        own_ranks = [self._rank(report) for report in state.reports if report.id == roles.id]
+        standby_ranks = [
+            self._rank(report)
+            for report in state.reports
+            if report.role == STANDBY
+            and report.silent_ms <= FRESH_MS
+            and report.lag_ms <= roles.settings.gone_ms
         ]
-        roles.gives_way = bool(own and able) and min(able) < own[0]
+        roles.gives_way = bool(own_ranks and standby_ranks) and min(standby_ranks) < own_ranks[0]
 
     def _rank(self, report: Report) -> tuple[int, int]:
         """Ranks a standby for a takeover; lower is better. The first item counts the active process's state
         machines that the standby lacks. The second prefers more state machines in total, because the active
         process may be unknown, or may itself lack one."""
-        return len(lacked_machines(report, self._active)), -len(Ports.decode(report.ports).machines)
+        return len(find_missing_machines(report, self._active)), -len(Ports.decode(report.ports).machines)

@@ -8,8 +8,8 @@ A previous primary that still accepts writes is avoided by its older timeline. T
 
 - After two failovers it may have the current timeline. A process prefers the server that it used last, but
   only the journal tells the two apart: see ``Writer.repair``.
-- A new process knows no timeline, so it takes the latest among the servers that answer within ``CONNECT_S``.
-  A silent address therefore delays its start by that time.
+- A new process knows no timeline, so it takes the latest among the servers that answer within
+  ``CONNECT_TIMEOUT_S``. A silent address therefore delays its start by that time.
 """
 
 from __future__ import annotations
@@ -32,34 +32,35 @@ from psycopg.conninfo import make_conninfo
 
 from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import JournalError, Refused
-from quorate.shards.storage.database.url import place_of, server_of, setting, without_secrets
+from quorate.shards.storage.database.url import format_location, format_server, get_parameter, without_secrets
 
 VERSION_MIN: Final = 13
-CONNECT_S: Final = 3
+CONNECT_TIMEOUT_S: Final = 3
 """The connect timeout for each address, unless the URL or ``PGCONNECT_TIMEOUT`` sets another."""
-ROUND_S: Final = 0.4
+REDIAL_INTERVAL_S: Final = 0.4
 """Each host is dialled this often, even while earlier attempts are pending, because its address may have
 changed."""
-READ_ONLY: Final = "the server is read-only: name the primary server, or list all hosts in the URL"
+READ_ONLY_MESSAGE: Final = "the server is read-only: name the primary server, or list all hosts in the URL"
 _TRIES_MAX: Final = 8
 """The maximum number of concurrent attempts to connect to one address, or to resolve one name."""
-_OTHERS_S: Final = 0.15
+_OTHER_HOSTS_WAIT_S: Final = 0.15
 """After a primary has answered, the other hosts have this time to show a later timeline. A process that
-knows no timeline yet gives them ``CONNECT_S``, since it could not otherwise recognize a previous primary."""
+knows no timeline yet gives them ``CONNECT_TIMEOUT_S``, since it could not otherwise recognize a previous
+primary."""
 _POLL_S: Final = 0.05
-_ASK: Final = b"""
+_SERVER_STATE_SQL: Final = b"""
 SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
     left(pg_walfile_name(CASE WHEN NOT pg_is_in_recovery() THEN '0/1'::pg_lsn END), 8)
 """
 _UNSUPPORTED: Final = (b"0A000", b"42501", b"42883", b"55000")
 """The SQLSTATE codes with which a server reports that a function is missing or not permitted."""
-_PASSING: Final = re.compile(
+_TRANSIENT_ERRORS: Final = re.compile(
     "too many|slots are reserved|no more connections|server_login_retry|cannot connect to server|_timeout$"
     "|server conn crashed|the database system is|terminating connection"
 )
 """Matches connection errors that go away by themselves: those of a server that is full or restarting, and
 those of pgbouncer during that time."""
-_FINAL: Final = re.compile(
+_PERMANENT_ERRORS: Final = re.compile(
     "authentication failed|no password|does not exist|no such (database|user)|pg_hba.conf|permission denied"
     "|not permitted|certificate|SSL (was )?required|invalid |unrecognized |unsupported |service file"
     "|definition of service|could not parse"
@@ -89,69 +90,75 @@ class _ReadOnly(JournalError):
 
 
 def find_primary(
-    parameters: Parameters, last: Primary | None, gives_up: Callable[[], bool]
+    parameters: Parameters, last_primary: Primary | None, should_stop: Callable[[], bool]
 ) -> Primary | None:
-    """Connects to the primary server. ``last`` is the previous primary, if any. Returns None once
-    ``gives_up`` returns True. Raises :class:`JournalError` if all hosts fail."""
-    return _Search(parameters, last, 0 if last is None else last.timeline, b"").run(gives_up)
+    """Connects to the primary server. ``last_primary`` is the previous primary, if any. Returns None once
+    ``should_stop`` returns True. Raises :class:`JournalError` if all hosts fail."""
+    return _PrimarySearch(
+        parameters, last_primary, 0 if last_primary is None else last_primary.timeline, b""
+    ).run(should_stop)
 
 
-def find_other(
-    parameters: Parameters, present: Primary, timeline: int, gives_up: Callable[[], bool]
+def find_other_primary(
+    parameters: Parameters, current: Primary, timeline: int, should_stop: Callable[[], bool]
 ) -> Primary | None:
-    """Connects to a primary other than ``present``, on ``timeline`` or a later one. Returns None once
-    ``gives_up`` returns True. Raises :class:`JournalError` if all hosts fail."""
-    return _Search(parameters, None, timeline, present.started).run(gives_up)
+    """Connects to a primary other than ``current``, on ``timeline`` or a later one. Returns None once
+    ``should_stop`` returns True. Raises :class:`JournalError` if all hosts fail."""
+    return _PrimarySearch(parameters, None, timeline, current.started).run(should_stop)
 
 
-class _Search:
+class _PrimarySearch:
     """A search for the primary among all hosts of the URL. It dials on other threads, since neither libpq nor
     the resolver can be interrupted."""
 
-    def __init__(self, parameters: Parameters, last: Primary | None, timeline: int, besides: bytes) -> None:
+    def __init__(
+        self, parameters: Parameters, last_primary: Primary | None, timeline: int, excluded_start: bytes
+    ) -> None:
         self._parameters: Final = parameters
-        self._last: Final = last
+        self._last_primary: Final = last_primary
         self._timeline: Final = timeline
-        self._besides: Final = besides
-        self._hosts: Final = _hosts_of(parameters)
+        self._excluded_start: Final = excluded_start
+        self._hosts: Final = _split_by_host(parameters)
         self._changed: Final = threading.Condition()
         self._addresses: Final[list[list[str]]] = [[""] for _ in self._hosts]
         """The IP addresses of each host, from the latest resolution of its name."""
-        self._tries: Final[Counter[_Target]] = Counter()
+        self._pending_attempts: Final[Counter[_Target]] = Counter()
         """The number of connection attempts in progress for each target. A target stays listed after its
         attempts have ended."""
-        self._round_s = 0.0
+        self._next_dial_s = 0.0
         self._failures: Final[dict[_Target, BaseException]] = {}
         """The error of each target's first attempt. Later attempts are ignored, so that they cannot fail the
         search before a slow first attempt succeeds."""
-        self._found: Final[dict[_Target, Primary]] = {}
-        self._choice_s = math.inf
+        self._primaries: Final[dict[_Target, Primary]] = {}
+        self._decide_at_s = math.inf
         self._is_over = False
 
-    def run(self, gives_up: Callable[[], bool]) -> Primary | None:
+    def run(self, should_stop: Callable[[], bool]) -> Primary | None:
         try:
-            while (found := self._poll()) is None and not gives_up():
+            while (primary := self._poll()) is None and not should_stop():
                 pass
-            return found
+            return primary
         finally:
             with self._changed:
                 self._is_over = True
-                for unused in self._found.values():
+                for unused in self._primaries.values():
                     unused.connection.close()
 
     def _poll(self) -> Primary | None:
         with self._changed:
-            now_s, found = time.monotonic(), self._found
-            targets = [(number, one) for number, listed in enumerate(self._addresses) for one in listed]
-            have_answered = all(one in found or one in self._failures for one in targets)
-            if found and (have_answered or now_s >= self._choice_s):
-                return found.pop(max(found, key=self._rank))
+            now_s, primaries = time.monotonic(), self._primaries
+            targets = [
+                (number, address) for number, addresses in enumerate(self._addresses) for address in addresses
+            ]
+            have_answered = all(target in primaries or target in self._failures for target in targets)
+            if primaries and (have_answered or now_s >= self._decide_at_s):
+                return primaries.pop(max(primaries, key=self._rank))
             if have_answered:
-                raise self._failure()
-            if now_s >= self._round_s and not found:
+                raise self._combined_error()
+            if now_s >= self._next_dial_s and not primaries:
                 for number in range(len(self._hosts)):
-                    self._begin((number, ""))
-                self._round_s = now_s + ROUND_S
+                    self._start_attempt((number, ""))
+                self._next_dial_s = now_s + REDIAL_INTERVAL_S
             self._changed.wait(_POLL_S)
         return None
 
@@ -159,89 +166,100 @@ class _Search:
         """Ranks a primary that has answered; higher is better. The latest timeline wins, and then the server
         that this process used last. Two replicas of one server get the same timeline when each is promoted,
         and only the last used one has this process's records, even if it has restarted."""
-        found, last = self._found[target], self._last
+        primary, last = self._primaries[target], self._last_primary
         if last is None:
-            return found.timeline, False, False, -target[0]
-        return found.timeline, found.started == last.started, found.place == last.place, -target[0]
+            return primary.timeline, False, False, -target[0]
+        return primary.timeline, primary.started == last.started, primary.place == last.place, -target[0]
 
-    def _begin(self, target: _Target) -> None:
-        is_first = target not in self._tries
-        if self._tries[target] < _TRIES_MAX and not (self._is_over or target in self._found):
-            self._tries[target] += 1
-            dial = partial(self._try, target, is_first)
+    def _start_attempt(self, target: _Target) -> None:
+        is_first = target not in self._pending_attempts
+        if self._pending_attempts[target] < _TRIES_MAX and not (self._is_over or target in self._primaries):
+            self._pending_attempts[target] += 1
+            dial = partial(self._run_attempt, target, is_first)
             threading.Thread(target=dial, name="database dial", daemon=True).start()
 
-    def _try(self, target: _Target, is_first: bool) -> None:
+    def _run_attempt(self, target: _Target, is_first: bool) -> None:
         number, address = target
         host = {**self._hosts[number], "hostaddr": address} if address else self._hosts[number]
         outcome: Primary | list[str] | BaseException
         try:
-            outcome = _resolve(host) or _dial(host, self._timeline, self._besides)
+            outcome = _resolve(host) or _dial(host, self._timeline, self._excluded_start)
         except BaseException as error:
             outcome = error
         with self._changed:
-            self._tries[target] -= 1
+            self._pending_attempts[target] -= 1
             if isinstance(outcome, BaseException):
                 if is_first:
                     self._failures[target] = outcome
             elif isinstance(outcome, list):
                 self._addresses[number] = outcome
-                for one in outcome:
-                    self._begin((number, one))
-            elif self._is_over or target in self._found:
+                for resolved_address in outcome:
+                    self._start_attempt((number, resolved_address))
+            elif self._is_over or target in self._primaries:
                 outcome.connection.close()
             else:
-                self._found[target] = outcome
-                wait_s = _OTHERS_S if self._timeline else CONNECT_S
-                self._choice_s = min(self._choice_s, time.monotonic() + wait_s)
+                self._primaries[target] = outcome
+                wait_s = _OTHER_HOSTS_WAIT_S if self._timeline else CONNECT_TIMEOUT_S
+                self._decide_at_s = min(self._decide_at_s, time.monotonic() + wait_s)
             self._changed.notify()
 
-    def _failure(self) -> BaseException:
+    def _combined_error(self) -> BaseException:
         """Builds the error for a search in which all hosts have failed. A host may be in a failover, so the
         error is permanent only if all hosts refuse. A password error from one host is enough, because all
         share the password."""
         for error in self._failures.values():
             if not isinstance(error, JournalError):
                 return error
-        errors = [self._failure_of(number) for number in range(len(self._hosts))]
+        errors = [self._error_of_host(number) for number in range(len(self._hosts))]
         if len(errors) == 1:
             is_final = isinstance(errors[0], Refused | _ReadOnly)
-            text = READ_ONLY if isinstance(errors[0], _ReadOnly) else str(errors[0])
+            text = READ_ONLY_MESSAGE if isinstance(errors[0], _ReadOnly) else str(errors[0])
         else:
             refusals = [str(error) for error in errors if isinstance(error, Refused)]
             is_final = len(refusals) == len(errors) or any("password" in one for one in refusals)
-            reasons = (f"{server_of(host)}: {error}" for host, error in zip(self._hosts, errors, strict=True))
+            reasons = (
+                f"{format_server(host)}: {error}" for host, error in zip(self._hosts, errors, strict=True)
+            )
             text = f"no host accepts writes; {'; '.join(reasons)}"
-        return (Refused if is_final else JournalError)(f"database {place_of(self._parameters)}: {text}")
+        return (Refused if is_final else JournalError)(
+            f"database {format_location(self._parameters)}: {text}"
+        )
 
-    def _failure_of(self, number: int) -> BaseException:
+    def _error_of_host(self, number: int) -> BaseException:
         """Picks the error to report for a host with several addresses. A refusal comes first, and "read-only"
         last: if one address is a replica and another is down, the primary may be failing over."""
         errors = [self._failures[number, address] for address in self._addresses[number]]
         return max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
 
 
-def _hosts_of(given: Parameters) -> list[Parameters]:
+def _split_by_host(url_parameters: Parameters) -> list[Parameters]:
     """Splits the connection parameters into one set for each host. Raises :class:`Refused` if the numbers of
     hosts and ports do not match."""
-    parameters = {"fallback_application_name": "quorate", **given}
-    if setting(given, "service"):  # Only libpq reads the service file, and only when it begins to connect.
-        probe = pq.PGconn.connect_start(make_conninfo("", **given).encode())
-        options = {one.keyword.decode(): one.val for one in probe.info}
+    parameters = {"fallback_application_name": "quorate", **url_parameters}
+    if get_parameter(
+        url_parameters, "service"
+    ):  # Only libpq reads the service file, and only when it begins to connect.
+        probe = pq.PGconn.connect_start(make_conninfo("", **url_parameters).encode())
+        options = {option.keyword.decode(): option.val for option in probe.info}
         probe.finish()
         for name in ("host", "hostaddr", "port", "connect_timeout"):
             if value := options[name]:
                 parameters[name] = value.decode()
-    parameters.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or str(CONNECT_S))
+    parameters.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or str(CONNECT_TIMEOUT_S))
     parameters.update(client_encoding="UTF8", target_session_attrs="any")
-    texts = {name: setting(parameters, name) for name in ("host", "hostaddr", "port")}
+    texts = {name: get_parameter(parameters, name) for name in ("host", "hostaddr", "port")}
     lists = {name: text.split(",") for name, text in texts.items() if text}
     count = max(map(len, lists.values()), default=1)
     if len(lists.get("port", ())) == 1:
         lists["port"] *= count
     if any(len(values) != count for values in lists.values()):
-        raise Refused(f"database {place_of(given)}: give one port for all hosts, or one for each")
-    return [{**parameters, **{name: values[at] for name, values in lists.items()}} for at in range(count)]
+        raise Refused(
+            f"database {format_location(url_parameters)}: give one port for all hosts, or one for each"
+        )
+    return [
+        {**parameters, **{name: values[position] for name, values in lists.items()}}
+        for position in range(count)
+    ]
 
 
 def _resolve(host: Parameters) -> list[str]:
@@ -255,28 +273,28 @@ def _resolve(host: Parameters) -> list[str]:
     except (OSError, UnicodeError) as error:
         reason = getattr(error, "strerror", "it is no valid name")
         raise JournalError(f"cannot resolve the host: {reason}") from None
-    return list(dict.fromkeys(str(one[4][0]) for one in resolved))
+    return list(dict.fromkeys(str(info[4][0]) for info in resolved))
 
 
-def _dial(address: Parameters, known: int, besides: bytes) -> Primary:
+def _dial(address: Parameters, min_timeline: int, excluded_start: bytes) -> Primary:
     connection = _connect(address)
     try:
         version = connection.info.server_version // 10_000
         if version < VERSION_MIN:
             raise Refused(f"the server runs PostgreSQL {version}; use {VERSION_MIN} or later")
-        is_read_only, started, file = _ask(connection.pgconn, address)
+        is_read_only, start_time, timeline_hex = _query_server_state(connection.pgconn, address)
         if is_read_only == b"on":
             raise _ReadOnly("it is read-only")
-        if started == besides:
+        if start_time == excluded_start:
             raise JournalError("it is the present server")
-        timeline, info = int(file, 16), connection.info
-        if timeline < known:
+        timeline, info = int(timeline_hex, 16), connection.info
+        if timeline < min_timeline:
             raise JournalError(
-                f"it is on timeline {timeline}, not {known}, and so may be a previous primary; if it was "
+                f"it is on timeline {timeline}, not {min_timeline}, and so may be a previous primary; if it was "
                 f"restored or upgraded, run {RECOVER_COMMAND} once, and then restart this process"
             )
-        place = place_of({"host": info.host, "port": str(info.port), "dbname": info.dbname})
-        return Primary(connection, place, timeline, started)
+        place = format_location({"host": info.host, "port": str(info.port), "dbname": info.dbname})
+        return Primary(connection, place, timeline, start_time)
     except BaseException:
         connection.close()
         raise
@@ -290,45 +308,49 @@ def _connect(address: Parameters) -> psycopg.Connection[Any]:
     try:
         return psycopg.connect(make_conninfo("", **address), autocommit=True)
     except psycopg.Error as error:
-        said = str(error)
+        message = str(error)
         # The server's message may be in another language. Recognize it by the two spaces that precede it.
-        is_after_password = error.pgconn is not None and error.pgconn.used_password and ":  " in said
-        is_final = isinstance(error, psycopg.ProgrammingError) or is_after_password or _FINAL.search(said)
-    text = _reason(said, address)
-    if re.search("password authentication|no password|SASL authentication", said):
+        is_after_password = error.pgconn is not None and error.pgconn.used_password and ":  " in message
+        is_final = (
+            isinstance(error, psycopg.ProgrammingError)
+            or is_after_password
+            or _PERMANENT_ERRORS.search(message)
+        )
+    text = _clean_error_text(message, address)
+    if re.search("password authentication|no password|SASL authentication", message):
         text = f"{text}; check the password in the URL, in PGPASSWORD or in the password file"
-    elif "timeout expired" in said:
+    elif "timeout expired" in message:
         limit = address["connect_timeout"]
         text = f"{text}; if a login takes more than {limit} s, raise connect_timeout in the URL"
-    raise (Refused if is_final and not _PASSING.search(said) else JournalError)(text)
+    raise (Refused if is_final and not _TRANSIENT_ERRORS.search(message) else JournalError)(text)
 
 
-def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
-    """Runs ``_ASK`` and returns its row. The query has a timeout, because a pooler accepts connections even
-    while its server is down."""
-    limit_s = max(CONNECT_S, float(address["connect_timeout"]))
-    end_s, results = time.monotonic() + limit_s, []
+def _query_server_state(pgconn: pq.abc.PGconn, address: Parameters) -> list[bytes]:
+    """Runs ``_SERVER_STATE_SQL`` and returns its row. The query has a timeout, because a pooler accepts
+    connections even while its server is down."""
+    limit_s = max(CONNECT_TIMEOUT_S, float(address["connect_timeout"]))
+    deadline_s, results = time.monotonic() + limit_s, []
     try:
-        wire.send_query(_ASK)
+        pgconn.send_query(_SERVER_STATE_SQL)
         with selectors.DefaultSelector() as selector:
-            selector.register(wire.socket, selectors.EVENT_READ)
+            selector.register(pgconn.socket, selectors.EVENT_READ)
             while True:
-                while wire.is_busy():
-                    if not selector.select(end_s - time.monotonic()):
+                while pgconn.is_busy():
+                    if not selector.select(deadline_s - time.monotonic()):
                         raise JournalError(f"no answer within {limit_s:g} s")
-                    wire.consume_input()
-                if (result := wire.get_result()) is None:
+                    pgconn.consume_input()
+                if (result := pgconn.get_result()) is None:
                     break
                 results.append(result)
     except psycopg.Error as error:
         # If a pooler sent an error before it closed the connection, report that error instead.
         if not results:
-            raise JournalError(_reason(str(error), address)) from None
+            raise JournalError(_clean_error_text(str(error), address)) from None
     result = results[0]
     if result.status == pq.ExecStatus.TUPLES_OK:
         return [result.get_value(0, column) or b"" for column in range(result.nfields)]
-    said = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
-    text = _reason(said.decode(errors="replace"), address)
+    message = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message
+    text = _clean_error_text(message.decode(errors="replace"), address)
     if result.error_field(pq.DiagnosticField.SQLSTATE) in _UNSUPPORTED:
         if result.error_field(pq.DiagnosticField.SOURCE_FILE) == b"predicate.c":
             # A replica refuses every query if its default isolation level is serializable.
@@ -341,10 +363,10 @@ def _ask(wire: pq.abc.PGconn, address: Parameters) -> list[bytes]:
     raise JournalError(text)
 
 
-def _reason(said: str, address: Parameters) -> str:
-    return one_line(without_secrets(re.sub(r"^(connection (failed|is bad): )+", "", said), address))
+def _clean_error_text(message: str, address: Parameters) -> str:
+    return to_one_line(without_secrets(re.sub(r"^(connection (failed|is bad): )+", "", message), address))
 
 
-def one_line(said: str) -> str:
+def to_one_line(message: str) -> str:
     """Reduces a libpq error message to one line, and drops libpq's hints, which are on indented lines."""
-    return " ".join(re.sub(r"\n\t.*", "", said).split())
+    return " ".join(re.sub(r"\n\t.*", "", message).split())

@@ -16,7 +16,7 @@ from quorate.shards.storage.database.steps import BODY_BYTES
 from quorate.shards.storage.database.writer import Writer
 
 
-async def seize(journal: Journal, state: JournalState) -> Writer:
+async def force_takeover(journal: Journal, state: JournalState) -> Writer:
     """Takes over the journal as it was in ``state``, even if it lacks acknowledged records. Returns the new
     writer. Raises ``JournalError``."""
     head = state.head
@@ -25,9 +25,9 @@ async def seize(journal: Journal, state: JournalState) -> Writer:
     return Writer(journal, KeptRecords(0), takeover, state.timeline)
 
 
-async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:
-    """Copies a store into a journal that :func:`seize` has taken over, and then resigns, so that any process
-    can take over. Raises ``JournalError``."""
+async def replace_contents(writer: Writer, cache: Cache, cluster: bytes) -> None:
+    """Copies a store into a journal that :func:`force_takeover` has taken over, and then resigns, so that any
+    process can take over. Raises ``JournalError``."""
     store = ShippingStore(cache, 0, BODY_BYTES // 2)
     store.begin_copy()
     while store.copy_slice():
@@ -35,5 +35,5 @@ async def replace(writer: Writer, cache: Cache, cluster: bytes) -> None:
         await writer.flush()
     store.resign()
     writer.add(store.take())
-    writer.finish(cluster)
+    writer.mark_restore_done(cluster)
     await writer.flush()

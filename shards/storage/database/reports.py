@@ -13,17 +13,19 @@ def active_report(state: JournalState | None) -> Report | None:
     active. That process may have died since."""
     if state is None:
         return None
-    actives = (one for one in state.reports if one.role == ACTIVE and one.cluster == state.head.cluster)
-    return max(actives, key=lambda one: one.seen, default=None)
+    active_reports = (
+        report for report in state.reports if report.role == ACTIVE and report.cluster == state.head.cluster
+    )
+    return max(active_reports, key=lambda report: report.seen, default=None)
 
 
-def lacked_machines(report: Report, active: Report | None) -> list[str]:
+def find_missing_machines(report: Report, active: Report | None) -> list[str]:
     """Returns the user-defined state machines that the ``active`` process has and the process of ``report``
     lacks. That process could not run them after a takeover."""
-    told = Ports.decode(report.ports)
-    if active is None or told.format == 1:  # Older releases do not name their machines.
+    ports = Ports.decode(report.ports)
+    if active is None or ports.format == 1:  # Older releases do not name their machines.
         return []
     # A process loads its state machines only after it has read the journal.
-    if report.role == LOADING and not told.machines:
+    if report.role == LOADING and not ports.machines:
         return []
-    return sorted(set(Ports.decode(active.ports).machines).difference(told.machines))
+    return sorted(set(Ports.decode(active.ports).machines).difference(ports.machines))

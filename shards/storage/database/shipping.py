@@ -16,12 +16,12 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import LogReader, ReplicaId
 from quorate.shards.replica.interfaces.store import Batch, StateView, StoredReplica
 from quorate.shards.storage.database import steps
-from quorate.shards.storage.database.steps import RECORD_BYTES, Identity, encode
+from quorate.shards.storage.database.steps import RECORD_OVERHEAD_BYTES, Identity, encode
 from quorate.shards.storage.store.batch import FAMILIES, RocksBatch
 from quorate.shards.storage.store.log_times import LogTimes, MemoryNotes
 from quorate.shards.storage.store.rocks import RocksStore
 
-COPIED_A_BYTE: Final = 2
+COPY_BYTES_PER_BYTE: Final = 2
 SLICE_BYTES: Final = 32 << 10
 ORDINARY: Final = 0
 BEGINS_COPY: Final = 1
@@ -65,14 +65,14 @@ class ShippingStore:
         that copy's size and ``turn_bytes``."""
         self.cache: Final = cache
         self._store: Final = cache.store
-        self._turn_bytes: Final = turn_bytes
+        self._copy_threshold_bytes: Final = turn_bytes
         self._slice_bytes: Final = slice_bytes
         self._pending: Final[deque[tuple[int, bytes]]] = deque()
-        self._position: tuple[int, bytes] | None = None
+        self._copy_position: tuple[int, bytes] | None = None
         """The column family and key at which the copy of the store continues; None if no copy is in
         progress."""
-        self._credit = 0
-        self._copied = 0
+        self._copy_budget_bytes = 0
+        self._copied_bytes = 0
         self._log_times: Final[LogTimes] = LogTimes(_ShippedNotes(self), cache.identity.store_id)
 
     # --- Steps --------------------------------------------------------------------------------------
@@ -90,78 +90,79 @@ class ShippingStore:
                 messages[-1].ends_copy = True
         return messages
 
-    def ship(self, step: object, credit: int = 0) -> None:
+    def ship(self, step: object, extra_copy_bytes: int = 0) -> None:
         """Queues a change that was written to the cache, for the journal. Starts a copy of the store if one
-        is due. During a copy, also copies rows in proportion to the change's size, plus ``credit`` bytes."""
-        size = self._add(step) + RECORD_BYTES
+        is due. During a copy, also copies rows in proportion to the change's size, plus ``extra_copy_bytes``
+        bytes."""
+        size = self._queue_step(step) + RECORD_OVERHEAD_BYTES
         cache = self.cache
         cache.written_bytes += size
-        if self._position is None:
-            if cache.written_bytes <= self._turn_bytes or cache.written_bytes <= cache.copy_bytes:
+        if self._copy_position is None:
+            if cache.written_bytes <= self._copy_threshold_bytes or cache.written_bytes <= cache.copy_bytes:
                 return
             self.begin_copy()
-        self._credit += COPIED_A_BYTE * size + credit
-        while self._credit > 0 and self.copy_slice():
+        self._copy_budget_bytes += COPY_BYTES_PER_BYTE * size + extra_copy_bytes
+        while self._copy_budget_bytes > 0 and self.copy_slice():
             pass
 
     def resign(self) -> None:
         """Queues the final step, which tells standbys that this writer has stopped."""
-        self._add(steps.Resigned())
+        self._queue_step(steps.Resigned())
 
     def raise_level(self, level: int) -> None:
         """Records the cluster's feature level, before anything that needs it is written."""
-        known = self.cache.identity
-        if level > known.level:
-            self.cache.identity = Identity(known.store_id, level, known.admission)
+        identity = self.cache.identity
+        if level > identity.level:
+            self.cache.identity = Identity(identity.store_id, level, identity.admission)
             self.ship(self.cache.identity)
 
     def begin_copy(self) -> None:
         """Begins to copy the store into the journal."""
-        self._position, self._credit = (0, b""), 0
-        self._copied = self._add(self.cache.identity, BEGINS_COPY)
-        self._copied += self._add(steps.Note(0, bytes(self.cache.notes.data)))
+        self._copy_position, self._copy_budget_bytes = (0, b""), 0
+        self._copied_bytes = self._queue_step(self.cache.identity, BEGINS_COPY)
+        self._copied_bytes += self._queue_step(steps.Note(0, bytes(self.cache.notes.data)))
 
     def copy_slice(self) -> bool:
         """Copies the next slice of the store's rows into the journal. Returns whether rows remain to be
         copied."""
-        if self._position is None:
+        if self._copy_position is None:
             return False
-        family, start = self._position
-        following = family + 1, b""
+        family, start = self._copy_position
+        next_position = family + 1, b""
         rows: list[tuple[int, bytes, bytes]] = []
         size = 0
         for key, value in self._store.rows(family, start):
             if size >= self._slice_bytes:
-                following = family, key
+                next_position = family, key
                 break
             rows.append((family, key, value))
             size += len(key) + len(value)
-        size = self._add(steps.Copy(rows))
-        self._copied += size
-        self._credit -= size
-        if following[0] < len(FAMILIES):
-            self._position = following
+        size = self._queue_step(steps.Copy(rows))
+        self._copied_bytes += size
+        self._copy_budget_bytes -= size
+        if next_position[0] < len(FAMILIES):
+            self._copy_position = next_position
             return True
-        self._add(steps.Copied(self._copied), ENDS_COPY)
+        self._queue_step(steps.Copied(self._copied_bytes), ENDS_COPY)
         cache = self.cache
         # The journal keeps the previous copy until the next one is whole. So if the store has shrunk a lot,
         # start the next copy at once.
-        has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
-        cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
-        self._position, cache.copy_bytes = None, self._copied
+        has_shrunk = cache.copy_bytes > 2 * self._copied_bytes + self._copy_threshold_bytes // 4
+        cache.written_bytes = self._copy_threshold_bytes + self._copied_bytes if has_shrunk else 0
+        self._copy_position, cache.copy_bytes = None, self._copied_bytes
         return False
 
-    def _add(self, step: object, mark: int = ORDINARY) -> int:
+    def _queue_step(self, step: object, mark: int = ORDINARY) -> int:
         data: bytes = encode(step)
         self._pending.append((mark, data))
         return len(data)
 
-    def noted(self, at: int, data: bytes) -> None:
+    def write_note(self, offset: int, data: bytes) -> None:
         """Writes a note of the current log time to the cache, and queues it for the journal. A node writes
         such notes several times a second, even when idle. They show standbys that its engine runs, and let a
         copy of the store progress without other writes."""
-        self.cache.notes.write(at, data)
-        self.ship(steps.Note(at, data), 0 if at else self._slice_bytes)
+        self.cache.notes.write(offset, data)
+        self.ship(steps.Note(offset, data), 0 if offset else self._slice_bytes)
 
     # --- The store ----------------------------------------------------------------------------------
 
@@ -184,8 +185,8 @@ class ShippingStore:
     def batch(self, round_number: int) -> Batch:
         return self._store.batch(round_number)
 
-    def synced(self, round_number: int) -> None:
-        self._store.synced(round_number)
+    def on_synced(self, round_number: int) -> None:
+        self._store.on_synced(round_number)
 
     def replicas(self) -> Sequence[StoredReplica]:
         return self._store.replicas()
@@ -215,8 +216,8 @@ class _ShippedNotes:
     def __init__(self, store: ShippingStore) -> None:
         self._store: Final = store
 
-    def read(self, at: int, size: int) -> bytes:
-        return self._store.cache.notes.read(at, size)
+    def read(self, offset: int, size: int) -> bytes:
+        return self._store.cache.notes.read(offset, size)
 
-    def write(self, at: int, data: bytes) -> None:
-        self._store.noted(at, data)
+    def write(self, offset: int, data: bytes) -> None:
+        self._store.write_note(offset, data)

@@ -20,10 +20,10 @@ from quorate.shards.storage.database.journal import Incompatible
 NODE_NAME: Final = "database"
 """The name of the cluster's single node, which the active process runs."""
 BODY_BYTES: Final = 1 << 20
-RECORD_BYTES: Final = 160
+RECORD_OVERHEAD_BYTES: Final = 160
 """The size of a record in the database, without its body."""
-LAST: Final = b"\0"
-MORE: Final = b"\1"
+LAST_PART: Final = b"\0"
+MORE_PARTS: Final = b"\1"
 BATCH: Final = 0
 """The tag of :class:`Batch`. The engine's thread encodes a batch as a plain tuple, which is faster."""
 
@@ -76,23 +76,24 @@ encode: Final = msgpack.Encoder().encode
 _DECODER: Final = msgpack.Decoder(list[Step])
 
 
-def bodies_of(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[bytes]:
+def encode_message(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[bytes]:
     """Joins encoded steps into a message with a checksum, and splits it into the bodies of journal
     records."""
     message = b"".join([b"\xdd", len(steps).to_bytes(4, "big"), *steps])
     message += crc32c(message).to_bytes(4, "big")
     return [
-        (MORE if at + body_bytes < len(message) else LAST) + message[at : at + body_bytes]
-        for at in range(0, len(message), body_bytes)
+        (MORE_PARTS if offset + body_bytes < len(message) else LAST_PART)
+        + message[offset : offset + body_bytes]
+        for offset in range(0, len(message), body_bytes)
     ]
 
 
-def steps_of(bodies: Sequence[bytes], seq: int) -> list[Step]:
+def decode_message(bodies: Sequence[bytes], seq: int) -> list[Step]:
     """Joins the record bodies of a message, and decodes its steps. ``seq`` is the message's last record, for
     error messages. Raises :class:`Incompatible` if the checksum or the decoding fails."""
-    whole = b"".join([body[1:] for body in bodies])
-    message = whole[:-4]
-    if crc32c(message).to_bytes(4, "big") != whole[-4:]:
+    data = b"".join([body[1:] for body in bodies])
+    message = data[:-4]
+    if crc32c(message).to_bytes(4, "big") != data[-4:]:
         raise Incompatible(f"record {seq} of the journal fails its checksum: restore a backup")
     try:
         return _DECODER.decode(message)

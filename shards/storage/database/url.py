@@ -17,16 +17,16 @@ import psycopg
 from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict
 
-_FORM: Final = "postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
-_ESCAPE: Final = "write @ / ? # % & and spaces in a password as %40 %2F %3F %23 %25 %26 %20"
-_SEPARATORS: Final = "put ? before the first parameter, and & between them"
+_URL_FORMAT: Final = "postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
+_ESCAPE_ADVICE: Final = "write @ / ? # % & and spaces in a password as %40 %2F %3F %23 %25 %26 %20"
+_SEPARATOR_ADVICE: Final = "put ? before the first parameter, and & between them"
 _NAME: Final = re.compile(r"[\w.-]*")
 _PATH: Final = re.compile(r"@?[\w./-]*")
 _PARAMETER: Final = re.compile(r"[?&;,\s]\w+=|password=", re.IGNORECASE)
 _LOGIN: Final = re.compile(r"(\W|%26)password=|[?&;#](user|password)\b")
 _NAME_BYTES: Final = 63
 """PostgreSQL truncates names to this many bytes, in its error messages too."""
-_VARIABLES: Final = {
+_ENV_VARIABLES: Final = {
     "host": "PGHOST",
     "hostaddr": "PGHOSTADDR",
     "port": "PGPORT",
@@ -44,40 +44,46 @@ def parse_url(url: str) -> dict[str, str]:
     :class:`BadUrl` if it is invalid."""
     url = re.sub(r"(?i)^(jdbc:)?postgres(ql)?(\+\w+)?://", "postgresql://", url.strip())
     try:
-        found = {name: str(value) for name, value in conninfo_to_dict(url).items()}
+        parameters = {name: str(value) for name, value in conninfo_to_dict(url).items()}
     except (psycopg.Error, ValueError) as error:
-        raise BadUrl(_unparsed(url, str(error))) from None
+        raise BadUrl(_explain_parse_error(url, str(error))) from None
     # libpq treats everything before the first @ as the user and the password, unless a / comes first.
     parts = re.match(r"postgresql://(?:([^@/]*)@)?([^?]*)", url)
     if parts and "@" in parts[2]:
-        raise BadUrl(f"the URL has an @ behind its host; {_ESCAPE}")
-    user, password = found.get("user", ""), found.get("password", "")
+        raise BadUrl(f"the URL has an @ behind its host; {_ESCAPE_ADVICE}")
+    user, password = parameters.get("user", ""), parameters.get("password", "")
     if _PARAMETER.search(user) or (parts and _LOGIN.search(parts[1] or "")):
-        raise BadUrl(f"the URL has parameters in its user's place; {_SEPARATORS}; {_ESCAPE}")
+        raise BadUrl(f"the URL has parameters in its user's place; {_SEPARATOR_ADVICE}; {_ESCAPE_ADVICE}")
     if ":" in user and not password:
         raise BadUrl("the URL's user has a colon; write a plain : before the password, or set PGUSER")
-    name = found.get("dbname", "")
+    name = parameters.get("dbname", "")
     if _PARAMETER.search(name):
-        raise BadUrl(f"the URL has parameters in its database's name; {_SEPARATORS}")
+        raise BadUrl(f"the URL has parameters in its database's name; {_SEPARATOR_ADVICE}")
     if re.search(r"\d\W+\d+/|:\d+\W", name):  # A part of the password was then parsed as the host.
-        raise BadUrl(f"the URL has a host in its database's name; expected {_FORM}; {_ESCAPE}")
-    if not all(map(_is_port, found.get("port", "").split(","))):
-        raise BadUrl(f"the URL's port is not a number up to 65535; expected {_FORM}; {_ESCAPE}")
-    if not all(_is_host(one) or re.fullmatch(r"[/@][^=]*", one) for one in found.get("host", "").split(",")):
-        raise BadUrl(f"the URL's host is neither a name nor an address; expected {_FORM}; {_SEPARATORS}")
-    return found
+        raise BadUrl(f"the URL has a host in its database's name; expected {_URL_FORMAT}; {_ESCAPE_ADVICE}")
+    if not all(map(_is_port, parameters.get("port", "").split(","))):
+        raise BadUrl(f"the URL's port is not a number up to 65535; expected {_URL_FORMAT}; {_ESCAPE_ADVICE}")
+    if not all(
+        _is_host(host) or re.fullmatch(r"[/@][^=]*", host) for host in parameters.get("host", "").split(",")
+    ):
+        raise BadUrl(
+            f"the URL's host is neither a name nor an address; expected {_URL_FORMAT}; {_SEPARATOR_ADVICE}"
+        )
+    return parameters
 
 
-def _unparsed(url: str, said: str) -> str:
+def _explain_parse_error(url: str, libpq_error: str) -> str:
     """Returns a safe message for a URL that libpq cannot parse. libpq's own error is not shown, because it
     quotes a part of the URL, which may contain the password."""
-    unknown = re.match(r'invalid URI query parameter: "(\w+)"', said)
-    names = [one.partition("=")[0] for one in url.partition("?")[2].split("&")]
+    unknown = re.match(r'invalid URI query parameter: "(\w+)"', libpq_error)
+    names = [parameter.partition("=")[0] for parameter in url.partition("?")[2].split("&")]
     if not unknown or unknown[1] not in names:
-        return f"expected {_FORM}; {_SEPARATORS}; {_ESCAPE}"
-    known = [option.keyword.decode() for option in pq.Conninfo.get_defaults()]
-    close = get_close_matches(unknown[1].lower(), known, 1, 0.8)
-    remedy = f"did you mean {close[0]}?" if close else f"use only those of libpq; {_ESCAPE}"
+        return f"expected {_URL_FORMAT}; {_SEPARATOR_ADVICE}; {_ESCAPE_ADVICE}"
+    known_names = [option.keyword.decode() for option in pq.Conninfo.get_defaults()]
+    suggestions = get_close_matches(unknown[1].lower(), known_names, 1, 0.8)
+    remedy = (
+        f"did you mean {suggestions[0]}?" if suggestions else f"use only those of libpq; {_ESCAPE_ADVICE}"
+    )
     return f"the URL's parameter number {names.index(unknown[1]) + 1} is unknown: {remedy}"
 
 
@@ -93,17 +99,17 @@ def _is_host(text: str) -> bool:
     return True
 
 
-def setting(parameters: Mapping[str, str], name: str) -> str:
+def get_parameter(parameters: Mapping[str, str], name: str) -> str:
     """Returns the connection parameter ``name``, or else the matching environment variable, such as
     ``PGHOST``; empty if neither is set."""
-    return parameters.get(name) or os.environ.get(_VARIABLES[name], "")
+    return parameters.get(name) or os.environ.get(_ENV_VARIABLES[name], "")
 
 
-def server_of(parameters: Mapping[str, str]) -> str:
+def format_server(parameters: Mapping[str, str]) -> str:
     """Formats the hosts and ports for messages. Returns an ellipsis if they look malformed, since they may
     then contain a password."""
-    hosts = setting(parameters, "host") or setting(parameters, "hostaddr")
-    ports = setting(parameters, "port")
+    hosts = get_parameter(parameters, "host") or get_parameter(parameters, "hostaddr")
+    ports = get_parameter(parameters, "port")
     if not all(map(_is_host, hosts.split(","))) or not all(map(_is_port, ports.split(","))):
         return "…"
     if "," in ports and hosts.count(",") == ports.count(","):
@@ -112,24 +118,24 @@ def server_of(parameters: Mapping[str, str]) -> str:
     return f"{hosts or 'this host'}{ports and ':'}{ports}"
 
 
-def place_of(parameters: Mapping[str, str]) -> str:
+def format_location(parameters: Mapping[str, str]) -> str:
     """Formats the hosts, ports and database name for messages. Parts that look malformed are replaced by an
     ellipsis."""
-    name = setting(parameters, "dbname")
-    return f"{server_of(parameters)}{name and '/'}{name if _NAME.fullmatch(name) else '…'}"
+    name = get_parameter(parameters, "dbname")
+    return f"{format_server(parameters)}{name and '/'}{name if _NAME.fullmatch(name) else '…'}"
 
 
-def without_secrets(said: str, parameters: Mapping[str, str]) -> str:
+def without_secrets(message: str, parameters: Mapping[str, str]) -> str:
     """Returns a connection error's text with possible passwords redacted: the user name, and each unusual
     parameter value. The parameter ``password`` itself is not redacted: no error quotes it, and redacting
     ordinary words that match it would reveal it."""
-    shown = set(re.findall(r"[\w.-]+", place_of(parameters)))
-    hidden: set[str] = set()
+    safe_words = set(re.findall(r"[\w.-]+", format_location(parameters)))
+    secret_words: set[str] = set()
     for name, value in parameters.items():
         is_usual = (_NAME if name == "dbname" else _PATH).fullmatch(value) and name != "user"
         if not (is_usual or name == "password" or (name in ("host", "hostaddr") and _is_host(value))):
             for form in (value, value.encode()[:_NAME_BYTES].decode(errors="ignore")):
-                hidden.update([form, *re.findall(r"\w{4,}", form)])
-    for part in sorted(hidden - shown - {""}, key=len, reverse=True):
-        said = re.sub(rf"(?<!\w){re.escape(part)}(?!\w)", "…", said)
-    return said
+                secret_words.update([form, *re.findall(r"\w{4,}", form)])
+    for part in sorted(secret_words - safe_words - {""}, key=len, reverse=True):
+        message = re.sub(rf"(?<!\w){re.escape(part)}(?!\w)", "…", message)
+    return message

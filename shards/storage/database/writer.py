@@ -10,7 +10,7 @@ from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import Journal, JournalError, JournalState, Record
 from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.shipping import Message
-from quorate.shards.storage.database.steps import BODY_BYTES, bodies_of
+from quorate.shards.storage.database.steps import BODY_BYTES, encode_message
 
 
 class Deposed(Exception):
@@ -38,7 +38,7 @@ class Writer:
         """The last record whose commit the database has confirmed."""
         self._last = takeover
         """The last record that was added."""
-        self._began = 0
+        self._copy_start_seq = 0
         """The sequence number of the record with which the last copy of the store began."""
         self._kept: Final = kept
         """The latest records, up to ``acknowledged``, kept for resending after a failover."""
@@ -54,24 +54,28 @@ class Writer:
     def add(self, messages: Iterable[Message]) -> None:
         """Splits messages into records, and queues them for the journal."""
         for message in messages:
-            bodies = bodies_of(message.steps, self._body_bytes)
+            bodies = encode_message(message.steps, self._body_bytes)
             if message.begins_copy:
-                self._began = self._last.seq + 1
-            for at, body in enumerate(bodies):
-                is_whole = message.ends_copy and at == len(bodies) - 1
-                self._add(body, self._began if is_whole else self._last.base, message.begins_copy and not at)
+                self._copy_start_seq = self._last.seq + 1
+            for position, body in enumerate(bodies):
+                completes_copy = message.ends_copy and position == len(bodies) - 1
+                self._queue_record(
+                    body,
+                    self._copy_start_seq if completes_copy else self._last.base,
+                    message.begins_copy and not position,
+                )
 
     def add_empty(self) -> None:
         """Queues an empty record, as a heartbeat that shows that this writer is alive."""
-        self._add(b"", self._last.base, False)
+        self._queue_record(b"", self._last.base, False)
 
-    def finish(self, cluster: bytes) -> None:
+    def mark_restore_done(self, cluster: bytes) -> None:
         """Makes the record that was added last the end of a restore or a recovery."""
         self._last = self._unsent[-1] = self._last._replace(cluster=cluster, timeline=self.timeline)
 
-    def _add(self, body: bytes, base: int, turns: bool) -> None:
+    def _queue_record(self, body: bytes, base: int, begins_copy: bool) -> None:
         last = self._last
-        self._last = Record(last.seq + 1, last.writer, last.cluster, base, last.timeline, body, turns)
+        self._last = Record(last.seq + 1, last.writer, last.cluster, base, last.timeline, body, begins_copy)
         self._unsent.append(self._last)
 
     async def flush(self) -> None:
@@ -114,15 +118,15 @@ class Writer:
                 "be a second primary; if the server that has them is gone for good, promote a replica of "
                 f"this one, and this process sends them again; if it was restored, run {RECOVER_COMMAND}"
             )
-        former = self._kept.writer_of(head.seq)
-        if former is None:
+        previous_writer = self._kept.writer_of(head.seq)
+        if previous_writer is None:
             raise Deposed("the database has lost more records than this process has kept")
-        if head.writer != former:
+        if head.writer != previous_writer:
             raise Deposed("another process has taken over")
         for record in (*self._kept, *self._unsent):
             if record.seq > head.seq:
-                await self._journal.append(record, former, state.timeline)
-                former = record.writer
+                await self._journal.append(record, previous_writer, state.timeline)
+                previous_writer = record.writer
         return max(0, self.acknowledged.seq - head.seq)
 
     async def confirm(self, timeline: int) -> None:

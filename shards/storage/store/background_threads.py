@@ -35,7 +35,7 @@ NICE: Final = 10
 """Added to the nice value of compactions in a node's own process. Compactions still get a tenth of a busy
 CPU. With 19, the only value that RocksDB itself offers, they can stand still for minutes, until RocksDB
 refuses all writes."""
-_END_S: Final = 1.0
+_STOP_TIMEOUT_S: Final = 1.0
 """How long a fork waits for RocksDB's threads to end. They take that long only if the user's program has a
 RocksDB database of its own."""
 
@@ -65,20 +65,22 @@ class BackgroundThreads:
         self._were_used = False
         self._nice = 0
         """Added to the process's nice value for compactions."""
-        self._ended: Counter[str] = Counter()
+        self._stopped_counts: Counter[str] = Counter()
         """How many threads of each pool ended for the fork."""
-        self._is_safe = True
+        self._is_fork_safe = True
         """Whether a child that is forked now can open a store."""
-        self._are_lost = False
+        self._are_threads_lost = False
         os.register_at_fork(
-            before=self._before, after_in_parent=self._in_parent, after_in_child=self._in_child
+            before=self._before_fork,
+            after_in_parent=self._after_fork_in_parent,
+            after_in_child=self._after_fork_in_child,
         )
 
-    def opening(self, database: Path) -> None:
+    def register_store(self, database: Path) -> None:
         """Registers a store that is about to open. Raises :class:`StoreFailed` in a forked child that lacks
         RocksDB's threads."""
         with self._lock:
-            if self._are_lost:
+            if self._are_threads_lost:
                 raise StoreFailed(
                     "this process was forked from one that had opened a store, and lacks the threads that a "
                     'store needs; start it with the "spawn" method of multiprocessing, or fork it before its '
@@ -94,23 +96,23 @@ class BackgroundThreads:
             self._nice = NICE
             self._resize({"low": compactions})
 
-    def closed(self, database: Path) -> None:
+    def unregister_store(self, database: Path) -> None:
         """Unregisters a store that was closed, or that failed to open."""
         self._open_stores.discard(database)
 
-    def _before(self) -> None:
+    def _before_fork(self) -> None:
         self._lock.acquire()
-        self._is_safe = not self._were_used
+        self._is_fork_safe = not self._were_used
         if self._were_used and not self._open_stores:
-            self._ended = _running()
-            self._is_safe = _CAN_SEE_THREADS and self._end()
+            self._stopped_counts = _count_pool_threads()
+            self._is_fork_safe = _CAN_SEE_THREADS and self._stop_threads()
 
-    def _end(self) -> bool:
+    def _stop_threads(self) -> bool:
         """Stops RocksDB's background threads, and returns whether they exited in time. RocksDB has no call
         that waits for its thread pools, so this polls the process's list of threads until they are gone."""
-        self._resize(dict.fromkeys(self._ended, 0))
-        deadline = time.monotonic() + _END_S
-        while _running():
+        self._resize(dict.fromkeys(self._stopped_counts, 0))
+        deadline = time.monotonic() + _STOP_TIMEOUT_S
+        while _count_pool_threads():
             if time.monotonic() > deadline:
                 return False
             time.sleep(0.0002)
@@ -136,18 +138,18 @@ class BackgroundThreads:
         os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, 0) + self._nice)
         start(size)
 
-    def _in_parent(self) -> None:
-        self._resize(self._ended)
-        self._ended = Counter()
+    def _after_fork_in_parent(self) -> None:
+        self._resize(self._stopped_counts)
+        self._stopped_counts = Counter()
         self._lock.release()
 
-    def _in_child(self) -> None:
-        if not self._are_lost and not self._is_safe:
-            self._are_lost = True
+    def _after_fork_in_child(self) -> None:
+        if not self._are_threads_lost and not self._is_fork_safe:
+            self._are_threads_lost = True
             _exit_early()
         self._were_used = False
         self._open_stores.clear()
-        self._ended = Counter()
+        self._stopped_counts = Counter()
         self._lock.release()
 
 
@@ -164,7 +166,7 @@ def _exit_early() -> None:
         _LIBC["__cxa_atexit"](_LIBC.fflush, None, None)
 
 
-def _running() -> Counter[str]:
+def _count_pool_threads() -> Counter[str]:
     """Returns the number of running threads in each of RocksDB's pools."""
     by_pool: Counter[str] = Counter()
     for task in _TASKS.iterdir() if _CAN_SEE_THREADS else ():

@@ -49,7 +49,7 @@ class Append:
         self.last_stored: Final = last_stored
 
 
-class Cut(NamedTuple):
+class LogCut(NamedTuple):
     """A batch's deletion of a log's entries up to ``last``. Unless ``keep`` is true, all later entries are
     deleted too."""
 
@@ -64,7 +64,7 @@ class RocksBatch:
     written, the key ranges in ``ranges`` are deleted first. The changes in ``rows`` follow, in the order in
     which they were added."""
 
-    __slots__ = ("_prefix", "_prefix_of", "appends", "cuts", "destroyed", "ranges", "round_number", "rows")
+    __slots__ = ("_prefix", "_prefix_key", "appends", "cuts", "destroyed", "ranges", "round_number", "rows")
 
     def __init__(self, round_number: int) -> None:
         self.round_number: Final = round_number
@@ -75,9 +75,9 @@ class RocksBatch:
         self.ranges: list[tuple[int, bytes, bytes]] = []
         """The key ranges to delete, as (column family, first key, exclusive end key)."""
         self.appends: list[Append] = []
-        self.cuts: list[Cut] = []
+        self.cuts: list[LogCut] = []
         self.destroyed: list[GroupId] = []
-        self._prefix_of: tuple[GroupId, int] | None = None
+        self._prefix_key: tuple[GroupId, int] | None = None
         self._prefix = b""
         """The cached key prefix of the group that was last written to, because a group's rows usually come in
         a run."""
@@ -100,8 +100,8 @@ class RocksBatch:
             rows.append((LOG, LOG_KEY.pack(group, index), encode_record(entry)))
             index = Index(index + 1)
         # Delete the old entries after the last new entry, or they would reappear after a restart.
-        for stale in range(index, last_stored + 1):
-            rows.append((LOG, LOG_KEY.pack(group, stale), None))
+        for stale_index in range(index, last_stored + 1):
+            rows.append((LOG, LOG_KEY.pack(group, stale_index), None))
         self.appends.append(Append(group, first, entries[-1], last_stored))
 
     def hard_state(self, group: GroupId, state: HardState) -> None:
@@ -126,8 +126,8 @@ class RocksBatch:
         self.rows.append((STATE, self._state_prefix(group, epoch) + key, None))
 
     def _state_prefix(self, group: GroupId, epoch: int) -> bytes:
-        if self._prefix_of != (group, epoch):
-            self._prefix_of = (group, epoch)
+        if self._prefix_key != (group, epoch):
+            self._prefix_key = (group, epoch)
             self._prefix = state_prefix(group, epoch)
         return self._prefix
 
@@ -152,7 +152,7 @@ class RocksBatch:
         prefix = self._state_prefix(group, epoch)
         self.rows.append((STATE_RANGE, prefix + first, prefix + last + b"\0"))
 
-    def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
+    def set_applied(self, group: GroupId, index: Index, membership: Membership) -> None:
         """Stores the applied index, with the membership at that index."""
         self.rows.append((META, applied_key(group), encode_applied(group, index, membership)))
 
@@ -162,7 +162,7 @@ class RocksBatch:
         row = encode_replica(group, replica.identity.replica, replica.epoch)
         self.rows.append((META, replica_key(group), row))
         self.hard_state(group, replica.hard_state)
-        self.applied(group, replica.applied, replica.membership)
+        self.set_applied(group, replica.applied, replica.membership)
 
     def cut_log(self, group: GroupId, index: Index, term: Term, *, keep: bool = True) -> None:
         """Deletes a group's log entries up to and including ``index``, and stores ``term`` as that entry's
@@ -170,7 +170,7 @@ class RocksBatch:
         end = LOG_KEY.pack(group, index + 1) if keep else LOG_KEY.pack(group + 1, 0)
         self.ranges.append((LOG, LOG_KEY.pack(group, 0), end))
         self.rows.append((META, base_key(group), encode_base(group, index, term)))
-        self.cuts.append(Cut(group, index, term, keep))
+        self.cuts.append(LogCut(group, index, term, keep))
 
     def use_epoch(self, group: GroupId, epoch: int) -> None:
         """Reserves an epoch (a numbered copy of the group's state) for an incoming snapshot, and deletes any

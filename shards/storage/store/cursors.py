@@ -25,7 +25,7 @@ class DatabaseIterator(Protocol):
     def value(self) -> bytes: ...
 
 
-class _Released:
+class _ReleasedIterator:
     """Replaces the iterator of a released cursor, and raises :class:`StoreFailed` on any use. Checking for
     the release in a property would cost each scanned row a call into Python."""
 
@@ -37,10 +37,10 @@ class Cursor:
     """Wraps a RocksDB iterator, so that the store can release the iterator when it closes. Any later use
     raises ``StoreFailed``."""
 
-    __slots__ = ("__weakref__", "_options", "failure", "iterator", "user")
+    __slots__ = ("__weakref__", "_options", "failure", "iterator", "last_scan")
 
     def __init__(
-        self, iterator: DatabaseIterator, options: object, failure: Callable[[Exception], Exception]
+        self, iterator: DatabaseIterator, options: object, convert_error: Callable[[Exception], Exception]
     ) -> None:
         self.iterator = iterator
         """RocksDB's iterator. Do not keep a reference to it, because that keeps the database open. Using it
@@ -48,11 +48,11 @@ class Cursor:
         # RocksDB's iterator points into the options, for its upper bound, without keeping them alive. If they
         # were freed, it would read whatever memory takes their place.
         self._options = options
-        self.failure: Final = failure
+        self.failure: Final = convert_error
         """Converts an error of RocksDB's iterator into the exception that the store raises."""
-        self.user: object = None
+        self.last_scan: object = None
         """The scan that moved the iterator last."""
 
     def release(self) -> None:
         """Drops the iterator."""
-        self.iterator = cast(DatabaseIterator, _Released())
+        self.iterator = cast(DatabaseIterator, _ReleasedIterator())

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.storage.store.foreign_folders import open_to_write
-from quorate.shards.storage.store.forks import close_in_children, keep_in_children
+from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
-_PROCESSES: Final = Path("/proc")
+_PROC_DIR: Final = Path("/proc")
 
 
 class AlreadyLocked(Exception):
@@ -43,7 +43,7 @@ class DirectoryLock:
     def release(self) -> None:
         """Releases the lock, so that another process can lock the directory. Does nothing if it is released
         already."""
-        keep_in_children(self._close)
+        cancel_close_in_children(self._close)
         if self._descriptor is not None:
             if self._before_release is not None:
                 self._before_release()
@@ -73,23 +73,23 @@ def _lock(path: Path, *, again: bool = True) -> int:
     except BaseException:
         os.close(descriptor)
         raise
-    holder = _holder(path, int(locked_by) if locked_by.isdigit() else None)
+    holder = _find_holder(path, int(locked_by) if locked_by.isdigit() else None)
     # No holder was found: it has just exited, or was a forked child that has closed the file. Retry once.
     if holder is None and again:
         return _lock(path, again=False)
     raise AlreadyLocked(holder)
 
 
-def _holder(path: Path, locked_by: int | None) -> int | None:
+def _find_holder(path: Path, locked_by: int | None) -> int | None:
     """Returns the pid of the process that holds the lock on ``path``: ``locked_by``, the pid in the lock
     file, or else any process that has the file open. Returns None if no such process is visible."""
-    if not _PROCESSES.is_dir():
+    if not _PROC_DIR.is_dir():
         return locked_by
-    own = os.path.realpath(path)
-    pids = [int(name) for name in os.listdir(_PROCESSES) if name.isdigit()]
+    real_path = os.path.realpath(path)
+    pids = [int(name) for name in os.listdir(_PROC_DIR) if name.isdigit()]
     for pid in sorted(pids, key=lambda pid: pid != locked_by):
         try:
-            if any(os.readlink(entry) == own for entry in (_PROCESSES / str(pid) / "fd").iterdir()):
+            if any(os.readlink(entry) == real_path for entry in (_PROC_DIR / str(pid) / "fd").iterdir()):
                 return pid
         except PermissionError:
             if pid == locked_by:

@@ -20,18 +20,18 @@ def open_to_write(path: Path, flags: int = os.O_WRONLY | os.O_TRUNC) -> int:
     """Opens a file, and creates it (mode 0600) if there is none. When root opens a file in another user's
     folder, hard and symbolic links are refused. Raises ``OSError``."""
     flags |= os.O_CREAT | os.O_CLOEXEC
-    if not _is_foreign(path.parent):
+    if not _is_root_in_foreign_dir(path.parent):
         return os.open(path, flags, 0o600)
     try:
         descriptor = os.open(path, flags & ~os.O_TRUNC | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
     except OSError as error:
         if error.errno == errno.ELOOP:
-            raise _refusal(path) from None
+            raise _link_error(path) from None
         raise
     try:
         status = os.fstat(descriptor)
-        if _is_hard_link(status, path.parent.stat().st_uid) or not stat.S_ISREG(status.st_mode):
-            raise _refusal(path)
+        if _is_foreign_hard_link(status, path.parent.stat().st_uid) or not stat.S_ISREG(status.st_mode):
+            raise _link_error(path)
         if flags & os.O_TRUNC:
             os.ftruncate(descriptor, 0)
     except BaseException:
@@ -47,24 +47,24 @@ def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
     Checks the entries for whose names ``is_used`` returns true, and everything below them. Raises ``OSError``
     for a link to a file that this user does not own. Root's own symbolic links are accepted.
     """
-    if not _is_foreign(folder):
+    if not _is_root_in_foreign_dir(folder):
         return
     owner = folder.stat().st_uid
-    left = [path for path in folder.iterdir() if is_used(path.name)]
-    seen: set[tuple[int, int]] = set()
-    while left:
-        path = left.pop()
+    pending_paths = [path for path in folder.iterdir() if is_used(path.name)]
+    visited_dirs: set[tuple[int, int]] = set()
+    while pending_paths:
+        path = pending_paths.pop()
         status = path.lstat()
         is_link = stat.S_ISLNK(status.st_mode)
         if is_link and status.st_uid != 0 and not (path.exists() and path.stat().st_uid == status.st_uid):
-            raise _refusal(path)
-        if _is_hard_link(status, owner):
-            raise _refusal(path)
+            raise _link_error(path)
+        if _is_foreign_hard_link(status, owner):
+            raise _link_error(path)
         if path.is_dir():
             status = path.stat()
-            if (status.st_dev, status.st_ino) not in seen:
-                seen.add((status.st_dev, status.st_ino))
-                left.extend(path.iterdir())
+            if (status.st_dev, status.st_ino) not in visited_dirs:
+                visited_dirs.add((status.st_dev, status.st_ino))
+                pending_paths.extend(path.iterdir())
 
 
 def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
@@ -73,17 +73,17 @@ def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
     if os.geteuid() != 0:
         return
     with suppress(OSError):  # The folder may have been renamed meanwhile.
-        opened = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        folder_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            owner = os.fstat(opened)
-            for name in os.listdir(opened) if owner.st_uid else []:
+            owner = os.fstat(folder_fd)
+            for name in os.listdir(folder_fd) if owner.st_uid else []:
                 if is_used(name):
-                    _give(opened, name, owner)
+                    _chown_recursively(folder_fd, name, owner)
         finally:
-            os.close(opened)
+            os.close(folder_fd)
 
 
-def _give(folder: int, name: str, owner: os.stat_result) -> None:
+def _chown_recursively(folder: int, name: str, owner: os.stat_result) -> None:
     """Changes the owner of the entry ``name`` in the open ``folder``, and of everything below it, from root
     to ``owner``. Follows no link, hard or symbolic."""
     # Some file systems do not let root change owners. The node later reports the file that it cannot open.
@@ -92,24 +92,24 @@ def _give(folder: int, name: str, owner: os.stat_result) -> None:
         try:
             status = os.fstat(entry)
             is_folder = stat.S_ISDIR(status.st_mode)
-            for inner in os.listdir(entry) if is_folder else []:
-                _give(entry, inner, owner)
+            for child_name in os.listdir(entry) if is_folder else []:
+                _chown_recursively(entry, child_name, owner)
             if status.st_uid == 0 and (is_folder or (stat.S_ISREG(status.st_mode) and status.st_nlink == 1)):
                 os.fchown(entry, owner.st_uid, owner.st_gid)
         finally:
             os.close(entry)
 
 
-def _is_foreign(folder: Path) -> bool:
+def _is_root_in_foreign_dir(folder: Path) -> bool:
     return os.geteuid() == 0 and folder.stat().st_uid != 0
 
 
-def _is_hard_link(status: os.stat_result, owner: int) -> bool:
+def _is_foreign_hard_link(status: os.stat_result, owner: int) -> bool:
     """Whether the file has several hard links, and does not belong to ``owner``."""
     return not stat.S_ISDIR(status.st_mode) and status.st_nlink > 1 and status.st_uid != owner
 
 
-def _refusal(path: Path) -> OSError:
+def _link_error(path: Path) -> OSError:
     text = (
         f"root follows no link at {path.name} in another user's folder; remove it, or run this as that user"
     )

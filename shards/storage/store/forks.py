@@ -18,7 +18,7 @@ def close_in_children(close: Callable[[], object]) -> None:
     _close_in_child.add(close)
 
 
-def keep_in_children(close: Callable[[], object]) -> None:
+def cancel_close_in_children(close: Callable[[], object]) -> None:
     """Unregisters a callback of :func:`close_in_children`. Call it when the parent process closes the files
     itself, so that later children do not close them again."""
     _close_in_child.discard(close)

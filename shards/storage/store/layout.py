@@ -129,13 +129,13 @@ def state_end(group: GroupId, epoch: int) -> bytes:
     return struct.pack(">Q", (group << 32 | epoch) + 1)
 
 
-def sealed(key: bytes, content: bytes) -> bytes:
+def add_checksum(key: bytes, content: bytes) -> bytes:
     """Builds a row of the ``meta`` column family: the checksum of key and content, followed by the
     content."""
     return crc32c(key + content).to_bytes(4, "big") + content
 
 
-def opened(key: bytes, row: bytes) -> bytes:
+def verify_checksum(key: bytes, row: bytes) -> bytes:
     """Verifies the checksum at the start of a row of the ``meta`` column family, and returns the rest of the
     row. Raises :class:`StoreDamaged` if the checksum is wrong."""
     content = row[4:]
@@ -144,35 +144,35 @@ def opened(key: bytes, row: bytes) -> bytes:
     return content
 
 
-def _unpack(form: struct.Struct, key: bytes, content: bytes) -> tuple[int, ...]:
-    if len(content) != form.size:
-        raise StoreDamaged(f"the row {key!r} has {len(content)} bytes, not {form.size}")
-    return form.unpack(content)
+def _unpack(layout: struct.Struct, key: bytes, content: bytes) -> tuple[int, ...]:
+    if len(content) != layout.size:
+        raise StoreDamaged(f"the row {key!r} has {len(content)} bytes, not {layout.size}")
+    return layout.unpack(content)
 
 
 def encode_round(round_number: int, synced: int) -> bytes:
     """Encodes the row with which every write batch begins: the batch's number, and ``synced``, the number of
     the last batch that is known to be durable."""
-    return sealed(ROUND_KEY, _ROUND.pack(round_number, synced))
+    return add_checksum(ROUND_KEY, _ROUND.pack(round_number, synced))
 
 
 def decode_round(row: bytes) -> RoundRow:
     """Decodes the first row of a write batch: the batch's number, and the number of the last batch that was
     durable by then. Raises :class:`StoreDamaged` if the row is corrupt."""
-    return RoundRow(*_unpack(_ROUND, ROUND_KEY, opened(ROUND_KEY, row)))
+    return RoundRow(*_unpack(_ROUND, ROUND_KEY, verify_checksum(ROUND_KEY, row)))
 
 
 def encode_replica(group: GroupId, replica: ReplicaId, epoch: int) -> bytes:
     """Encodes the row that has the id of a group's local replica, and ``epoch``, the number of the stored
     copy of the group's state that is in use. A received snapshot is written as a new copy."""
-    return sealed(replica_key(group), _REPLICA.pack(replica, epoch))
+    return add_checksum(replica_key(group), _REPLICA.pack(replica, epoch))
 
 
 def decode_replica(group: GroupId, row: bytes) -> tuple[ReplicaId, int]:
     """Decodes the id of a group's local replica, and the number (epoch) of the stored copy of its state that
     is in use. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = replica_key(group)
-    replica, epoch = _unpack(_REPLICA, key, opened(key, row))
+    replica, epoch = _unpack(_REPLICA, key, verify_checksum(key, row))
     return ReplicaId(replica), epoch
 
 
@@ -180,29 +180,29 @@ def hard_state_row(group: GroupId, state: HardState) -> tuple[bytes, bytes]:
     """Returns the key and the value that store a group's term, vote and commit index. Both are built in one
     step for speed, since almost every write batch has such a row."""
     term, vote, commit = state
-    covered = _HARD_STATE_ROW.pack(b"H", group, term, vote, commit)
+    key_and_content = _HARD_STATE_ROW.pack(b"H", group, term, vote, commit)
     size = _GROUP_KEY.size
-    return covered[:size], crc32c(covered).to_bytes(4, "big") + covered[size:]
+    return key_and_content[:size], crc32c(key_and_content).to_bytes(4, "big") + key_and_content[size:]
 
 
 def decode_hard_state(group: GroupId, row: bytes) -> HardState:
     """Decodes a group's stored term, vote and commit index. Raises :class:`StoreDamaged` if the row is
     corrupt."""
     key = hard_state_key(group)
-    term, vote, commit = _unpack(_HARD_STATE, key, opened(key, row))
+    term, vote, commit = _unpack(_HARD_STATE, key, verify_checksum(key, row))
     return HardState(Term(term), ReplicaId(vote), Index(commit))
 
 
 def encode_applied(group: GroupId, index: Index, membership: Membership) -> bytes:
     """Encodes a group's applied index and membership."""
-    return sealed(applied_key(group), _APPLIED.pack(index) + encode_membership(membership))
+    return add_checksum(applied_key(group), _APPLIED.pack(index) + encode_membership(membership))
 
 
 def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
     """Decodes a group's stored applied index, and its membership at that index. Raises :class:`StoreDamaged`
     if the row is corrupt."""
     key = applied_key(group)
-    content = opened(key, row)
+    content = verify_checksum(key, row)
     if len(content) < _APPLIED.size:
         raise StoreDamaged(f"the row {key!r} has only {len(content)} bytes")
     try:
@@ -215,37 +215,37 @@ def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
 def encode_base(group: GroupId, index: Index, term: Term) -> bytes:
     """Encodes the index and term of the last entry that was deleted from the start of a group's log by
     compaction."""
-    return sealed(base_key(group), _BASE.pack(index, term))
+    return add_checksum(base_key(group), _BASE.pack(index, term))
 
 
 def decode_base(group: GroupId, row: bytes) -> tuple[Index, Term]:
     """Decodes the index and term of the last entry that was deleted from the start of a group's log by
     compaction. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = base_key(group)
-    index, term = _unpack(_BASE, key, opened(key, row))
+    index, term = _unpack(_BASE, key, verify_checksum(key, row))
     return Index(index), Term(term)
 
 
 def encode_staged(group: GroupId, epoch: int) -> bytes:
     """Encodes the row with the last epoch (the number of a copy of the group's state) that was reserved for
     an incoming snapshot."""
-    return sealed(staged_key(group), _EPOCH.pack(epoch))
+    return add_checksum(staged_key(group), _EPOCH.pack(epoch))
 
 
 def decode_staged(group: GroupId, row: bytes) -> int:
     """Decodes the number (epoch) of the last copy of a group's state that was reserved for an incoming
     snapshot. Raises :class:`StoreDamaged` if the row is corrupt."""
     key = staged_key(group)
-    return _unpack(_EPOCH, key, opened(key, row))[0]
+    return _unpack(_EPOCH, key, verify_checksum(key, row))[0]
 
 
 def encode_tombstone(group: GroupId, replica: ReplicaId) -> bytes:
     """Encodes the row with the id of a group's last replica that was destroyed on this node."""
-    return sealed(tombstone_key(group), _TOMBSTONE.pack(replica))
+    return add_checksum(tombstone_key(group), _TOMBSTONE.pack(replica))
 
 
 def decode_tombstone(group: GroupId, row: bytes) -> ReplicaId:
     """Decodes the id of a group's last replica that was destroyed on this node. Raises :class:`StoreDamaged`
     if the row is corrupt."""
     key = tombstone_key(group)
-    return ReplicaId(_unpack(_TOMBSTONE, key, opened(key, row))[0])
+    return ReplicaId(_unpack(_TOMBSTONE, key, verify_checksum(key, row))[0])

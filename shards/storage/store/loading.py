@@ -24,38 +24,38 @@ from quorate.shards.storage.store.layout import (
     hard_state_key,
     staged_key,
 )
-from quorate.shards.storage.store.views import LogEnds, Reader, forward
+from quorate.shards.storage.store.views import LogEnds, Reader, scan_forward
 
 _LOG_END: Final = LOG_KEY.pack(GROUP_MAX + 1, 0)
 NO_BASE: Final = (Index(0), Term(0))
 
 
-def stored_replicas(meta: Reader) -> Iterator[StoredReplica]:
+def load_replicas(meta: Reader) -> Iterator[StoredReplica]:
     """All stored replicas, ordered by group. Raises :class:`StoreDamaged`."""
-    for key, row in forward(meta.cursor(b"S"), b"R", b"S", 0):
+    for key, row in scan_forward(meta.cursor(b"S"), b"R", b"S", 0):
         group = group_of_key(key)
         replica, epoch = decode_replica(group, row)
         hard_state = meta.get(hard_state_key(group))
-        applied = meta.get(applied_key(group))
-        if hard_state is None or applied is None:
+        applied_row = meta.get(applied_key(group))
+        if hard_state is None or applied_row is None:
             raise StoreDamaged(f"group {group} has lost its hard state or its applied index")
-        index, membership = decode_applied(group, applied)
-        staged = meta.get(staged_key(group))
+        index, membership = decode_applied(group, applied_row)
+        staged_row = meta.get(staged_key(group))
         yield StoredReplica(
             identity=ReplicaIdentity(group, replica),
             membership=membership,
             hard_state=decode_hard_state(group, hard_state),
             applied=index,
             epoch=epoch,
-            epoch_used=0 if staged is None else decode_staged(group, staged),
+            epoch_used=0 if staged_row is None else decode_staged(group, staged_row),
         )
 
 
-def tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:
+def load_tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:
     """Returns, for each group, the highest id among its replicas that were destroyed on this node. Raises
     :class:`StoreDamaged`."""
     by_group: dict[GroupId, ReplicaId] = {}
-    for key, row in forward(meta.cursor(b"E"), b"D", b"E", 0):
+    for key, row in scan_forward(meta.cursor(b"E"), b"D", b"E", 0):
         group = group_of_key(key)
         by_group[group] = decode_tombstone(group, row)
     return by_group
@@ -73,37 +73,37 @@ def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]
     group: GroupId | None = None
     base, last, applied = NO_BASE, Index(0), Index(0)
     record = b""
-    for key, row in forward(log.cursor(_LOG_END), b"", _LOG_END, 0):
-        of_group, index = LOG_KEY.unpack(key)
-        if of_group != group:
+    for key, row in scan_forward(log.cursor(_LOG_END), b"", _LOG_END, 0):
+        row_group, index = LOG_KEY.unpack(key)
+        if row_group != group:
             if group is not None:
-                ends[group] = _end(replicas[group], base, last, record)
-            if of_group not in replicas:
-                raise StoreDamaged(f"there are log records of group {of_group}, which has no replica here")
-            group, base, applied = of_group, _base(meta, of_group), replicas[of_group].applied
+                ends[group] = _check_log_ends(replicas[group], base, last, record)
+            if row_group not in replicas:
+                raise StoreDamaged(f"there are log records of group {row_group}, which has no replica here")
+            group, base, applied = row_group, _load_log_base(meta, row_group), replicas[row_group].applied
             last = base[0]
         if index != last + 1:
             raise StoreDamaged(f"the log of group {group} has a gap between entries {last} and {index}")
         last, record = index, row
         if index > applied:
-            _check(of_group, index, record)
+            _verify_record(row_group, index, record)
     if group is not None:
-        ends[group] = _end(replicas[group], base, last, record)
-    for of_group, replica in replicas.items():
-        if of_group not in ends:
-            base = _base(meta, of_group)
-            ends[of_group] = _end(replica, base, base[0], b"")
+        ends[group] = _check_log_ends(replicas[group], base, last, record)
+    for row_group, replica in replicas.items():
+        if row_group not in ends:
+            base = _load_log_base(meta, row_group)
+            ends[row_group] = _check_log_ends(replica, base, base[0], b"")
     return ends
 
 
-def _base(meta: Reader, group: GroupId) -> tuple[Index, Term]:
+def _load_log_base(meta: Reader, group: GroupId) -> tuple[Index, Term]:
     row = meta.get(base_key(group))
     return NO_BASE if row is None else decode_base(group, row)
 
 
-def _end(replica: StoredReplica, base: tuple[Index, Term], last: Index, record: bytes) -> LogEnds:
+def _check_log_ends(replica: StoredReplica, base: tuple[Index, Term], last: Index, record: bytes) -> LogEnds:
     group = replica.identity.group
-    last_term = _check(group, last, record) if last > base[0] else base[1]
+    last_term = _verify_record(group, last, record) if last > base[0] else base[1]
     if replica.applied < base[0]:
         raise StoreDamaged(
             f"the log of group {group} was cut at entry {base[0]}, but only {replica.applied} were applied"
@@ -121,7 +121,7 @@ def _end(replica: StoredReplica, base: tuple[Index, Term], last: Index, record: 
     return LogEnds(*base, last, last_term)
 
 
-def _check(group: GroupId, index: Index, record: bytes) -> Term:
+def _verify_record(group: GroupId, index: Index, record: bytes) -> Term:
     entry = decode_record(record)
     if entry.index != index:
         raise StoreDamaged(f"group {group}: the record of entry {index} has entry {entry.index}")

@@ -20,7 +20,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.replica.messages.checksum import crc32c
 
-SAVED_MS: Final = 250
+SAVE_INTERVAL_MS: Final = 250
 """The interval at which the node's total running time is saved."""
 SLACK_MS: Final = 250
 """A group's log time is saved again only if the value derived from the last save lags by at least this
@@ -34,11 +34,11 @@ class Notes(Protocol):
     """A small byte store with random access that survives the end of the process. It holds the saved log
     times."""
 
-    def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at ``at``, or fewer if the data ends before that."""
+    def read(self, offset: int, size: int) -> bytes:
+        """Reads ``size`` bytes at ``offset``, or fewer if the data ends before that."""
 
-    def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at ``at``. It must be quick, and may fail silently if the disk is
+    def write(self, offset: int, data: bytes) -> None:
+        """Writes ``data`` at ``offset``. It must be quick, and may fail silently if the disk is
         full."""
 
 
@@ -51,14 +51,14 @@ class MemoryNotes:
     def __init__(self) -> None:
         self.data: Final = bytearray()
 
-    def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at ``at``, or fewer if the data ends before that."""
-        return bytes(self.data[at : at + size])
+    def read(self, offset: int, size: int) -> bytes:
+        """Reads ``size`` bytes at ``offset``, or fewer if the data ends before that."""
+        return bytes(self.data[offset : offset + size])
 
-    def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at ``at``, and fills any gap before it with zeros."""
-        self.data.extend(bytes(max(0, at - len(self.data))))
-        self.data[at : at + len(data)] = data
+    def write(self, offset: int, data: bytes) -> None:
+        """Writes ``data`` at ``offset``, and fills any gap before it with zeros."""
+        self.data.extend(bytes(max(0, offset - len(self.data))))
+        self.data[offset : offset + len(data)] = data
 
 
 class _Note(NamedTuple):
@@ -75,59 +75,59 @@ class LogTimes:
     """Saves and restores the log time of a node's groups across restarts. ``now_ms`` is always the node's
     monotonic clock."""
 
-    __slots__ = ("_known", "_notes", "_ran_ms", "_saved_ms", "_since_ms", "_store_id")
+    __slots__ = ("_cached_notes", "_notes", "_ran_ms", "_saved_ms", "_since_ms", "_store_id")
 
     def __init__(self, notes: Notes, store_id: bytes) -> None:
         """``notes`` is the file or memory in which the log times are saved. ``store_id`` is included in each
         saved time's checksum, so that times which an earlier store left in the same file are ignored."""
         self._notes: Final = notes
         self._store_id: Final = store_id
-        self._known: dict[GroupId, _Note | None] = {}
-        own = self._read(0)
-        self._ran_ms = 0 if own is None else own.ran_ms
+        self._cached_notes: dict[GroupId, _Note | None] = {}
+        uptime_note = self._read(0)
+        self._ran_ms = 0 if uptime_note is None else uptime_note.ran_ms
         """The node's total running time over all its starts, as of ``_since_ms``."""
         self._since_ms: int | None = None
         self._saved_ms = 0
 
     def tick(self, now_ms: int) -> None:
-        """Saves how long the node has run in total over all its starts, at most every ``SAVED_MS``. After a
-        restart, this tells how far the log time of idle groups had advanced. Call it often."""
-        if self._since_ms is None or now_ms >= self._saved_ms + SAVED_MS:
+        """Saves how long the node has run in total over all its starts, at most every ``SAVE_INTERVAL_MS``.
+        After a restart, this tells how far the log time of idle groups had advanced. Call it often."""
+        if self._since_ms is None or now_ms >= self._saved_ms + SAVE_INTERVAL_MS:
             self._saved_ms = now_ms
-            self._write(0, _Note(0, 0, 0, self._ran(now_ms)))
+            self._write(0, _Note(0, 0, 0, self._total_uptime_ms(now_ms)))
 
-    def log_time_ms(self, group: GroupId, last: tuple[Term, Index], now_ms: int) -> int:
+    def log_time_ms(self, group: GroupId, last_entry: tuple[Term, Index], now_ms: int) -> int:
         """Estimates a group's current log time, as its saved log time plus the node's running time since the
         save.
 
-        ``last`` is the term and index of the group's last log entry that carries a time. Returns 0 if nothing
-        is saved, or if ``last`` has changed since the save.
+        ``last_entry`` is the term and index of the group's last log entry that carries a time. Returns 0 if
+        nothing is saved, or if ``last_entry`` has changed since the save.
         """
-        note = self._note(group)
-        if note is None or last != (note.term, note.at):
+        note = self._get_note(group)
+        if note is None or last_entry != (note.term, note.at):
             return 0
-        return note.log_time_ms + max(0, self._ran(now_ms) - note.ran_ms)
+        return note.log_time_ms + max(0, self._total_uptime_ms(now_ms) - note.ran_ms)
 
-    def note(self, group: GroupId, last: tuple[Term, Index], log_time_ms: int, now_ms: int) -> None:
+    def note(self, group: GroupId, last_entry: tuple[Term, Index], log_time_ms: int, now_ms: int) -> None:
         """Saves a group's log time. The write is skipped if the last saved value, plus the node's running
         time since then, lags behind by less than ``SLACK_MS``.
 
-        ``last`` is the term and index of the group's last log entry that carries a time. The saved value is
-        valid only until that changes.
+        ``last_entry`` is the term and index of the group's last log entry that carries a time. The saved
+        value is valid only until that changes.
         """
-        if self.log_time_ms(group, last, now_ms) + SLACK_MS <= log_time_ms:
-            note = self._known[group] = _Note(*last, log_time_ms, self._ran(now_ms))
+        if self.log_time_ms(group, last_entry, now_ms) + SLACK_MS <= log_time_ms:
+            note = self._cached_notes[group] = _Note(*last_entry, log_time_ms, self._total_uptime_ms(now_ms))
             self._write(group + 1, note)
 
-    def _ran(self, now_ms: int) -> int:
+    def _total_uptime_ms(self, now_ms: int) -> int:
         if self._since_ms is None:
             self._since_ms = now_ms
         return self._ran_ms + now_ms - self._since_ms
 
-    def _note(self, group: GroupId) -> _Note | None:
-        if group not in self._known:
-            self._known[group] = self._read(group + 1)
-        return self._known[group]
+    def _get_note(self, group: GroupId) -> _Note | None:
+        if group not in self._cached_notes:
+            self._cached_notes[group] = self._read(group + 1)
+        return self._cached_notes[group]
 
     def _read(self, number: int) -> _Note | None:
         data = self._notes.read(number * NOTE_BYTES, NOTE_BYTES)

@@ -11,7 +11,7 @@ from typing import Final
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.foreign_folders import open_to_write
 
-_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+_DISK_FULL_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 class NotesFile:
@@ -26,21 +26,21 @@ class NotesFile:
         except OSError as error:
             raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
 
-    def read(self, at: int, size: int) -> bytes:
-        """Reads ``size`` bytes at ``at``, or fewer at the end of the file. Raises
+    def read(self, offset: int, size: int) -> bytes:
+        """Reads ``size`` bytes at ``offset``, or fewer at the end of the file. Raises
         :class:`StoreFailed`."""
         try:
-            return os.pread(self._descriptor, size, at)
+            return os.pread(self._descriptor, size, offset)
         except OSError as error:
             raise StoreFailed(f"cannot read the notes of log time: {error.strerror}") from error
 
-    def write(self, at: int, data: bytes) -> None:
-        """Writes ``data`` at ``at``; does nothing while the disk is full. Raises
+    def write(self, offset: int, data: bytes) -> None:
+        """Writes ``data`` at ``offset``; does nothing while the disk is full. Raises
         :class:`StoreFailed`."""
         try:
-            os.pwrite(self._descriptor, data, at)
+            os.pwrite(self._descriptor, data, offset)
         except OSError as error:
-            if error.errno not in _FULL:
+            if error.errno not in _DISK_FULL_ERRNOS:
                 raise StoreFailed(f"cannot write the notes of log time: {error.strerror}") from error
 
     def close(self) -> None:

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.storage.store.small_file import NEW_SUFFIX
-from quorate.shards.storage.store.space import FILE as RESERVE
+from quorate.shards.storage.store.space import BALLAST_FILE as RESERVE
 
-ASIDE: Final = "set-aside"
+SET_ASIDE_PREFIX: Final = "set-aside"
 """The prefix of the names of subdirectories that hold stores which were set aside."""
 STORE_FILES: Final = ("store", "rocks", "founding", "admission", "removed", "recovering", "times", "damaged")
 """The files of a store, in the order in which they are set aside. The file ``store`` moves first, so that a
@@ -22,14 +22,14 @@ def is_own_file(path: Path) -> bool:
     return path.name.removesuffix(NEW_SUFFIX) in _OWN_FILES
 
 
-def is_written(name: str) -> bool:
+def is_written_by_quorate(name: str) -> bool:
     """Whether Quorate itself may write the file or subdirectory ``name`` of a data directory. False for files
     that an operator has put there."""
-    return is_own_file(Path(name)) or name.startswith(ASIDE)
+    return is_own_file(Path(name)) or name.startswith(SET_ASIDE_PREFIX)
 
 
-def is_entered(name: str) -> bool:
+def may_write_under(name: str) -> bool:
     """Whether Quorate may write to the file or subdirectory ``name`` of a data directory, or to anything
-    below it. Besides the names that :func:`is_written` accepts, these are the directories of the additional
-    nodes of ``serve --processes``, and the local cache of a process that runs on PostgreSQL."""
-    return is_written(name) or name == "rows" or (name.startswith("+") and name[1:].isdigit())
+    below it. Besides the names that :func:`is_written_by_quorate` accepts, these are the directories of the
+    additional nodes of ``serve --processes``, and the local cache of a process that runs on PostgreSQL."""
+    return is_written_by_quorate(name) or name == "rows" or (name.startswith("+") and name[1:].isdigit())

@@ -22,10 +22,10 @@ from quorate.shards.storage.store.wal import check_wal, wal_files
 
 TORN_SUFFIX: Final = ".torn"
 """Suffix for log files that follow a torn one. The database does not read them."""
-_BINDING_FILE: Final = "rocksdict-config.json"
+_ROCKSDICT_CONFIG: Final = "rocksdict-config.json"
 
 
-def prepare(directory: StoreDirectory) -> bool:
+def prepare_for_open(directory: StoreDirectory) -> bool:
     """Removes a crash's leftovers from a data directory before RocksDB opens it. Returns True if the
     directory has a database, and False if one must be created.
 
@@ -33,7 +33,7 @@ def prepare(directory: StoreDirectory) -> bool:
     :class:`StoreFailed` if the disk fails.
     """
     try:
-        shutil.rmtree(_view(directory), ignore_errors=True)
+        shutil.rmtree(_view_path(directory), ignore_errors=True)
         if not directory.has_database:
             is_member = directory.founding is not None or directory.admission is not None
             if is_member and (directory.database / "CURRENT").exists():
@@ -47,7 +47,7 @@ def prepare(directory: StoreDirectory) -> bool:
             raise StoreDamaged(directory.mark_damaged("its database is gone"))
         # rocksdict keeps its own config file in the database directory. It does not sync that file, and fails
         # if a crash has truncated it.
-        (directory.database / _BINDING_FILE).unlink(missing_ok=True)
+        (directory.database / _ROCKSDICT_CONFIG).unlink(missing_ok=True)
     except OSError as error:
         raise StoreFailed(f"cannot read the store in {directory.path}: {error.strerror}") from error
     return True
@@ -58,7 +58,7 @@ def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
     """A temporary directory with links to all files of the database except its write-ahead log. RocksDB can
     open its table (SST) files there without replaying a log that has not been checked yet. Raises
     ``OSError``."""
-    with _temporary(directory) as view:
+    with _temporary_view(directory) as view:
         for path in directory.database.iterdir():
             if path.suffix == ".sst" or path.name.startswith(("CURRENT", "MANIFEST", "OPTIONS", "IDENTITY")):
                 (view / path.name).symlink_to(path.absolute())
@@ -69,16 +69,16 @@ def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
 def view_of_options(directory: StoreDirectory, text: str) -> Iterator[Path]:
     """Yields a temporary directory with a RocksDB options file that contains ``text``. Loading that file sets
     the options for which the rocksdict binding has no setter. Raises ``OSError``."""
-    with _temporary(directory) as view:
+    with _temporary_view(directory) as view:
         (view / "OPTIONS-000001").write_text(text)
-        (view / _BINDING_FILE).write_text('{"raw_mode": true, "prefix_extractors": {}}')
+        (view / _ROCKSDICT_CONFIG).write_text('{"raw_mode": true, "prefix_extractors": {}}')
         yield view
 
 
 @contextmanager
-def _temporary(directory: StoreDirectory) -> Iterator[Path]:
+def _temporary_view(directory: StoreDirectory) -> Iterator[Path]:
     """An empty directory inside the data directory, deleted at the end of the block."""
-    view = _view(directory)
+    view = _view_path(directory)
     view.mkdir(mode=0o700)
     try:
         yield view
@@ -86,7 +86,7 @@ def _temporary(directory: StoreDirectory) -> Iterator[Path]:
         shutil.rmtree(view, ignore_errors=True)
 
 
-def missing_log(directory: StoreDirectory, oldest: int) -> str:
+def describe_missing_wal(directory: StoreDirectory, oldest: int) -> str:
     """Returns an error message with advice if all files of the write-ahead log are missing; otherwise an
     empty string. A sound database always has such a file, because RocksDB deletes a log file only after it
     has created the next. Raises ``OSError``.
@@ -101,7 +101,7 @@ def missing_log(directory: StoreDirectory, oldest: int) -> str:
     )
 
 
-def repair_log(directory: StoreDirectory, oldest: int) -> int:
+def repair_wal(directory: StoreDirectory, oldest: int) -> int:
     """Checks the write-ahead log files from number ``oldest`` on, and truncates the incomplete writes that a
     crash has left at the end. Returns the number of the last write batch that is known to have been synced,
     which the opened database must contain. Blocks.
@@ -110,33 +110,33 @@ def repair_log(directory: StoreDirectory, oldest: int) -> int:
     :class:`StoreFailed` if the disk fails, or the whole log is gone.
     """
     try:
-        if missing := missing_log(directory, oldest):
+        if message := describe_missing_wal(directory, oldest):
             # The directory is not marked as damaged, since perhaps nothing was lost.
-            raise StoreFailed(missing)
+            raise StoreFailed(message)
         report = check_wal(directory.database, oldest)
         if report.is_damage:
-            reason = f"round {report.lost} was synced but is missing from the log ({report.fault})"
+            reason = f"round {report.lost_round} was synced but is missing from the log ({report.fault})"
             raise StoreDamaged(directory.mark_damaged(reason))
-        required = max(report.synced, directory.required_round)
+        required_round = max(report.synced, directory.required_round)
         if report.cut is not None:
-            directory.mark_recovering(required)
-            _cut(*report.cut, report.later_files)
+            directory.mark_recovering(required_round)
+            _truncate_wal(*report.cut, report.later_files)
         for path, end in report.padded:
-            _cut(path, end, ())
+            _truncate_wal(path, end, ())
     except OSError as error:
         raise StoreFailed(f"cannot read the store in {directory.path}: {error.strerror}") from error
-    return required
+    return required_round
 
 
-def _view(directory: StoreDirectory) -> Path:
+def _view_path(directory: StoreDirectory) -> Path:
     return directory.path / "view"
 
 
-def _cut(path: Path, offset: int, later_files: Sequence[Path]) -> None:
+def _truncate_wal(path: Path, offset: int, later_files: Sequence[Path]) -> None:
     """Truncates the write-ahead log file ``path`` at ``offset``, and renames the ``later_files`` so that
     RocksDB ignores them."""
-    for later in reversed(later_files):
-        later.rename(later.with_name(later.name + TORN_SUFFIX))
+    for later_file in reversed(later_files):
+        later_file.rename(later_file.with_name(later_file.name + TORN_SUFFIX))
     descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
         os.ftruncate(descriptor, offset)

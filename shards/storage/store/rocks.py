@@ -40,23 +40,28 @@ from quorate.shards.storage.store.layout import (
     ROUND_KEY,
     STATE_PREFIX,
     STORE_KEY,
+    add_checksum,
     decode_round,
     encode_round,
-    opened,
-    sealed,
     state_end,
     state_prefix,
+    verify_checksum,
 )
-from quorate.shards.storage.store.loading import check_logs, stored_replicas, tombstones
+from quorate.shards.storage.store.loading import check_logs, load_replicas, load_tombstones
 from quorate.shards.storage.store.log_times import LogTimes
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.pacing import WritePacer
 from quorate.shards.storage.store.reclaiming.reclaimer import Reclaimer
 from quorate.shards.storage.store.reclaiming.removals import TABLE_BYTES, Span, TableFile, tables_in
 from quorate.shards.storage.store.reclaiming.scan_timing import ScanTiming
-from quorate.shards.storage.store.recovery import prepare, repair_log, view_of_options, view_without_log
+from quorate.shards.storage.store.recovery import (
+    prepare_for_open,
+    repair_wal,
+    view_of_options,
+    view_without_log,
+)
 from quorate.shards.storage.store.space import RESERVE_BYTES_MAX, DiskSpace
-from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
+from quorate.shards.storage.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, scan_forward
 
 try:
     from rocksdict import (
@@ -145,24 +150,24 @@ class RocksStore:
         self._database: Final = database
         self._families: Final = [database.get_column_family(name) for name in FAMILIES]
         self._handles: list[ColumnFamily] = [database.get_column_family_handle(name) for name in FAMILIES]
-        self._log_reader: Final = _Live(self, self._families[LOG])
-        self._meta_reader: Final = _Live(self, self._families[META])
-        self._state_reader: Final = _Live(self, self._families[STATE])
+        self._log_reader: Final = _LiveReader(self, self._families[LOG])
+        self._meta_reader: Final = _LiveReader(self, self._families[META])
+        self._state_reader: Final = _LiveReader(self, self._families[STATE])
         self._cursors: weakref.WeakSet[Cursor] = weakref.WeakSet()
         self._logs: dict[GroupId, GroupLog] = {}
-        self._refused: RocksBatch | None = None
+        self._refused_batch: RocksBatch | None = None
         """The batch whose write was refused. No other batch may be written before it."""
         self._pacer: Final = WritePacer(time.monotonic, self.write_limit)
         self._scans: Final = ScanTiming()
         self._compactor: Final = _Compactor(self._families, space)
         self._reclaimer: Final = Reclaimer(self._compactor, space, self._scans)
         self._last_round = 0
-        self._synced = 0
+        self._synced_round = 0
         """The last batch known to be durable. Invariant: ``_synced <= _last_round``."""
         self._is_closed = False
-        self._unsynced: Final = WriteOptions()
-        self._unsynced.sync = False
-        self._unsynced.no_slowdown = True
+        self._write_options: Final = WriteOptions()
+        self._write_options.sync = False
+        self._write_options.no_slowdown = True
 
     @classmethod
     def open(cls, directory: StoreDirectory, settings: StoreSettings | None = None) -> RocksStore:
@@ -172,89 +177,91 @@ class RocksStore:
         Raises :class:`StoreDamaged`, after marking the directory as damaged, or :class:`StoreFailed`.
         """
         settings = settings or StoreSettings()
-        _THREADS.opening(directory.database)
+        _THREADS.register_store(directory.database)
         if settings.owns_process:
             # One of the background jobs is reserved for flushes.
             _THREADS.lower_priority(max(1, settings.background_jobs - 1))
         try:
             return cls._open(directory, settings)
         except BaseException:
-            _THREADS.closed(directory.database)
+            _THREADS.unregister_store(directory.database)
             raise
 
     @classmethod
     def _open(cls, directory: StoreDirectory, settings: StoreSettings) -> RocksStore:
         space = DiskSpace(directory.path, keeps=settings.owns_process)
-        exists = prepare(directory)
-        required = repair_log(directory, _oldest_log(directory)) if exists else 0
+        exists = prepare_for_open(directory)
+        required_round = repair_wal(directory, _oldest_needed_wal(directory)) if exists else 0
         try:
             store = cls(
                 directory,
-                _open(directory, settings, space.reserve, is_new=not exists),
+                _open_database(directory, settings, space.reserve, is_new=not exists),
                 space,
                 is_offline=settings.is_offline,
             )
         except Exception as error:
-            raise _open_failure(directory, error) from error
+            raise _convert_open_error(directory, error) from error
         try:
             if exists:
-                store._resume(required)
+                store._verify_and_load(required_round)
             else:
-                store._begin()
+                store._initialize()
             # The stubs of rocksdict describe this property as a method.
-            store._unsynced.__setattr__("disable_wal", settings.is_cache)
+            store._write_options.__setattr__("disable_wal", settings.is_cache)
             if settings.reclaims:
                 store._reclaimer.start()
         except StoreDamaged as damage:
             store.close()
             if directory.is_damaged:
                 raise
-            raise store.damaged(str(damage)) from damage
+            raise store.mark_damaged(str(damage)) from damage
         except BaseException:
             store.close()
             raise
         return store
 
-    def _begin(self) -> None:
+    def _initialize(self) -> None:
         """Initializes a new database: writes and syncs a first batch with the store's id, which ties the
         database to its data directory."""
-        first = WriteBatch(raw_mode=True)
-        first.put(ROUND_KEY, encode_round(0, 0), self._handles[META])
-        first.put(STORE_KEY, sealed(STORE_KEY, self._directory.store_id), self._handles[META])
+        first_batch = WriteBatch(raw_mode=True)
+        first_batch.put(ROUND_KEY, encode_round(0, 0), self._handles[META])
+        first_batch.put(STORE_KEY, add_checksum(STORE_KEY, self._directory.store_id), self._handles[META])
         try:
-            self._database.write(first, self._unsynced)
+            self._database.write(first_batch, self._write_options)
             self._database.flush_wal(True)
-            self._directory.database_made()
+            self._directory.mark_database_created()
         except Exception as error:
-            raise self.failure(error) from error
+            raise self.convert_error(error) from error
 
-    def _resume(self, required: int) -> None:
+    def _verify_and_load(self, required_round: int) -> None:
         identity = self._meta_reader.get(STORE_KEY)
         row = self._meta_reader.get(ROUND_KEY)
         if identity is None or row is None:
             raise StoreDamaged("its database has lost the rows with the store's id and last round")
-        if opened(STORE_KEY, identity) != self._directory.store_id:
+        if verify_checksum(STORE_KEY, identity) != self._directory.store_id:
             raise StoreDamaged("its database belongs to another store")
-        last = decode_round(row)
-        if last.round < required:
-            raise StoreDamaged(f"its database ends at round {last.round}, but round {required} was synced")
+        last_batch = decode_round(row)
+        if last_batch.round < required_round:
+            raise StoreDamaged(
+                f"its database ends at round {last_batch.round}, but round {required_round} was synced"
+            )
         self.load()
         try:
             self._directory.mark_recovering(None)
         except OSError as error:
             raise StoreFailed(str(error)) from error
         # RocksDB has written everything from the write-ahead log to tables, and synced them.
-        self._last_round = self._synced = last.round
+        self._last_round = self._synced_round = last_batch.round
 
     def load(self) -> None:
         """Prepares the store for a new engine: checks the logs of all groups, finds their first and last
         entries, and discards any write batch that still waits for a retry. Raises :class:`StoreFailed`,
         :class:`StoreDamaged`."""
-        replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
-        self._refused, self._logs = (
+        replicas = {replica.identity.group: replica for replica in load_replicas(self._meta_reader)}
+        self._refused_batch, self._logs = (
             None,
             {
-                group: GroupLog(self._log_reader, group, self.damaged, ends)
+                group: GroupLog(self._log_reader, group, self.mark_damaged, ends)
                 for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items()
             },
         )
@@ -263,7 +270,7 @@ class RocksStore:
         """Yields the rows of a column family from the key ``start`` on, as (key, value). Two rows of
         bookkeeping are left out: the store's id, and the number of its last batch. Raises
         :class:`StoreFailed`, :class:`StoreDamaged`."""
-        for key, value in forward(self.cursor(self._families[family], KEYS_END), start, KEYS_END, 0):
+        for key, value in scan_forward(self.cursor(self._families[family], KEYS_END), start, KEYS_END, 0):
             if family != META or key not in (ROUND_KEY, STORE_KEY):
                 yield key, value
 
@@ -286,14 +293,14 @@ class RocksStore:
         """
         if not isinstance(batch, RocksBatch):
             raise InvariantViolation("a batch of another store")
-        self._check(batch)
-        if not self._pacer.is_due() and not self._is_retry_pointless():
-            self._refused = batch
+        self._validate_batch(batch)
+        if not self._pacer.can_write() and not self._is_retry_pointless():
+            self._refused_batch = batch
             return False
         rows = WriteBatch(raw_mode=True)
         put, handles = rows.put, self._handles
-        put(ROUND_KEY, encode_round(batch.round_number, self._synced), handles[META])
-        removed: list[bytes] = []
+        put(ROUND_KEY, encode_round(batch.round_number, self._synced_round), handles[META])
+        deleted_keys: list[bytes] = []
         ranges = list(batch.ranges)
         for family, begin, end in ranges:
             rows.delete_range(begin, end, handles[family])
@@ -301,7 +308,7 @@ class RocksStore:
             if value is None:
                 rows.delete(key, handles[family])
                 if family == STATE:
-                    removed.append(key)
+                    deleted_keys.append(key)
             elif isinstance(value, bytes):
                 if family != STATE_RANGE:
                     put(key, value, handles[family])
@@ -309,35 +316,35 @@ class RocksStore:
                     rows.delete_range(key, value, handles[STATE])
                     ranges.append((STATE, key, value))
             else:
-                _put_all(rows, key, value, handles[STATE], removed)
+                _put_all(rows, key, value, handles[STATE], deleted_keys)
         size = rows.size_in_bytes()
         if not self.space.has_room(size):
             if self._is_offline:
-                raise self._full()
-            self._refused = batch
+                raise self._disk_full_error()
+            self._refused_batch = batch
             return False
         try:
-            self._database.write(rows, self._unsynced)
+            self._database.write(rows, self._write_options)
         except Exception as error:
-            if _is_refusal(error):
+            if _is_throttled_write(error):
                 if self._is_retry_pointless():
-                    raise self._full() from error
-                self._refused = batch
-                self._pacer.refused(size)
+                    raise self._disk_full_error() from error
+                self._refused_batch = batch
+                self._pacer.on_write_refused(size)
                 return False
-            if _is_pause(error) and not self._is_offline:
-                self._refused = batch
+            if _is_disk_full_pause(error) and not self._is_offline:
+                self._refused_batch = batch
                 return False
-            raise self.failure(error) from error
-        self._refused = None
-        self._pacer.accepted(size)
+            raise self.convert_error(error) from error
+        self._refused_batch = None
+        self._pacer.on_write_accepted(size)
         self._last_round = batch.round_number
-        if removed or ranges:
-            self._reclaimer.removed(removed, ranges)
+        if deleted_keys or ranges:
+            self._reclaimer.count_deletions(deleted_keys, ranges)
         for append in batch.appends:
-            self.log(append.group).wrote(append.last)
+            self.log(append.group).on_append(append.last)
         for cut in batch.cuts:
-            self.log(cut.group).was_cut(cut.last, cut.last_term, keep=cut.keep)
+            self.log(cut.group).on_cut(cut.last, cut.last_term, keep=cut.keep)
         for group in batch.destroyed:
             self._logs.pop(group, None)
         return True
@@ -350,9 +357,9 @@ class RocksStore:
         RocksDB reports the background error on the next write, unless the error is that a compaction lacked
         space. In that case it only keeps refusing writes.
         """
-        return self._is_offline and _number(self._database, "background-errors") > 0
+        return self._is_offline and _int_property(self._database, "background-errors") > 0
 
-    def _full(self) -> StoreFull:
+    def _disk_full_error(self) -> StoreFull:
         return StoreFull(
             f"the disk of {self._directory.path} has no space left for the store: free some or use a larger "
             "disk, and run the command again"
@@ -361,12 +368,12 @@ class RocksStore:
     def write_limit(self) -> int | None:
         """The bytes a second that RocksDB accepts while compactions are behind; 0 if it accepts no writes,
         None if there is no limit."""
-        if _number(self._database, "is-write-stopped"):
+        if _int_property(self._database, "is-write-stopped"):
             return 0
-        return _number(self._database, "actual-delayed-write-rate") or None
+        return _int_property(self._database, "actual-delayed-write-rate") or None
 
-    def _check(self, batch: RocksBatch) -> None:
-        if self._refused is not None and batch is not self._refused:
+    def _validate_batch(self, batch: RocksBatch) -> None:
+        if self._refused_batch is not None and batch is not self._refused_batch:
             raise InvariantViolation("the refused batch must be written before another one")
         if batch.round_number != self._last_round + 1:
             raise InvariantViolation(f"round {batch.round_number} is written after {self._last_round}")
@@ -399,24 +406,24 @@ class RocksStore:
             self._database.flush_wal(True)
         except Exception as error:
             if self._is_offline and _NO_SPACE in str(error):
-                raise self._full() from error
+                raise self._disk_full_error() from error
             raise StoreFailed(f"the sync failed: {error}") from error
 
-    def synced(self, round_number: int) -> None:
+    def on_synced(self, round_number: int) -> None:
         """Notes that the write batches up to ``round_number`` are durable. Later batches store this number,
         so that a restart can detect the loss of synced data."""
         if round_number > self._last_round:
             raise InvariantViolation(f"round {round_number} cannot be synced: {self._last_round} is the last")
-        self._synced = max(self._synced, round_number)
+        self._synced_round = max(self._synced_round, round_number)
 
     def replicas(self) -> Sequence[StoredReplica]:
         """All stored replicas. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
-        return list(stored_replicas(self._meta_reader))
+        return list(load_replicas(self._meta_reader))
 
     def tombstones(self) -> Mapping[GroupId, ReplicaId]:
         """Returns, for each group, the highest id among its replicas that were destroyed on this node. Raises
         :class:`StoreFailed`, :class:`StoreDamaged`."""
-        return tombstones(self._meta_reader)
+        return load_tombstones(self._meta_reader)
 
     def log(self, group: GroupId) -> GroupLog:
         """A group's log, the same object until its replica is destroyed. It is empty if the group is not
@@ -424,7 +431,7 @@ class RocksStore:
         log = self._logs.get(group)
         if log is None:
             ends = LogEnds(Index(0), Term(0), Index(0), Term(0))
-            log = self._logs[group] = GroupLog(self._log_reader, group, self.damaged, ends)
+            log = self._logs[group] = GroupLog(self._log_reader, group, self.mark_damaged, ends)
         return log
 
     def state(self, group: GroupId, epoch: int) -> StateView:
@@ -449,32 +456,32 @@ class RocksStore:
         """The size of all tables and write buffers that may have rows of a group."""
         span = Span(state_prefix(group, epoch), state_end(group, epoch), 0.0)
         tables = tables_in(span, self._compactor.tables(STATE))
-        return sum([table.size for table in tables]) + _number(
+        return sum([table.size for table in tables]) + _int_property(
             self._families[STATE], "cur-size-all-mem-tables"
         )
 
-    def failure(self, error: Exception) -> Exception:
+    def convert_error(self, error: Exception) -> Exception:
         """Turns an error of rocksdict into the exception that the store raises. If the error means that files
         are corrupt or missing, also marks the data directory as damaged."""
         if isinstance(error, StoreFailed | StoreDamaged):
             return error
         text = str(error)
         if self._is_offline and _NO_SPACE in text:
-            return self._full()
-        return self.damaged(text) if _is_damage(text) else StoreFailed(text or type(error).__name__)
+            return self._disk_full_error()
+        return self.mark_damaged(text) if _is_damage(text) else StoreFailed(text or type(error).__name__)
 
-    def damaged(self, reason: str) -> StoreDamaged:
+    def mark_damaged(self, reason: str) -> StoreDamaged:
         """Marks the directory as damaged; returns the error to raise."""
-        return _mark(self._directory, reason)
+        return _mark_damaged(self._directory, reason)
 
     def cursor(self, family: Rdict, end: bytes) -> Cursor:
         """A cursor of a column family, for keys before ``end``. It works until the store closes."""
         options = ReadOptions()
         options.set_iterate_upper_bound(end)
         try:
-            cursor = Cursor(self._scans.sampled(family.iter(options)), options, self.failure)
+            cursor = Cursor(self._scans.wrap_if_sampled(family.iter(options)), options, self.convert_error)
         except Exception as error:
-            raise self.failure(error) from error
+            raise self.convert_error(error) from error
         self._cursors.add(cursor)
         return cursor
 
@@ -498,26 +505,28 @@ class RocksStore:
             try:
                 self._close_database()
             finally:
-                _THREADS.closed(self._directory.database)
+                _THREADS.unregister_store(self._directory.database)
 
     def _close_database(self) -> None:
         """Closes every column family and the database, and raises the first error."""
-        failed: Exception | None = None
+        first_error: Exception | None = None
         for part in (*self._families, self._database):
             try:
                 part.close()
             except Exception as error:
                 if _CANCELLED not in str(error):  # A cancelled flush leaves its rows in the synced log.
-                    failed = failed or error
+                    first_error = first_error or error
         # Rows that could not be flushed on a full disk are safe in the synced write-ahead log.
-        if failed is not None and not _is_pause(failed):
-            if self._is_offline and _NO_SPACE in str(failed):
-                raise self._full() from failed
-            text = f"the database cannot be closed: {failed}"
-            raise (self.damaged(text) if _is_damage(str(failed)) else StoreFailed(text)) from failed
+        if first_error is not None and not _is_disk_full_pause(first_error):
+            if self._is_offline and _NO_SPACE in str(first_error):
+                raise self._disk_full_error() from first_error
+            text = f"the database cannot be closed: {first_error}"
+            raise (
+                self.mark_damaged(text) if _is_damage(str(first_error)) else StoreFailed(text)
+            ) from first_error
 
 
-class _Live:
+class _LiveReader:
     """Reads the current content of one column family; see
     :class:`quorate.shards.storage.store.views.Reader`."""
 
@@ -532,7 +541,7 @@ class _Live:
         try:
             value: bytes | None = self._family.get(key)
         except Exception as error:
-            raise self._store.failure(error) from error
+            raise self._store.convert_error(error) from error
         return value
 
     def cursor(self, end: bytes) -> Cursor:
@@ -544,21 +553,21 @@ class _Compactor:
     """Runs the RocksDB compactions that free the space of deleted rows; see
     :class:`quorate.shards.storage.store.reclaiming.reclaimer.Compactor`."""
 
-    __slots__ = ("_families", "_listed", "_space")
+    __slots__ = ("_cached_tables", "_families", "_space")
 
     def __init__(self, families: list[Rdict], space: DiskSpace) -> None:
         self._families: Final = list(families)
         self._space: Final = space
-        self._listed: Final[dict[int, tuple[int, list[TableFile]]]] = {}
+        self._cached_tables: Final[dict[int, tuple[int, list[TableFile]]]] = {}
 
     def tables(self, family: int) -> Sequence[TableFile]:
         """The table files of a column family. This does not read the disk."""
-        part = self._families[family]
-        version = _number(part, "current-super-version-number")
-        if family not in self._listed or self._listed[family][0] != version:
-            tables = [_table_file(file) for file in part.live_files()]
-            self._listed[family] = version, [table for table in tables if _family_of(table) == family]
-        return self._listed[family][1]
+        column_family = self._families[family]
+        version = _int_property(column_family, "current-super-version-number")
+        if family not in self._cached_tables or self._cached_tables[family][0] != version:
+            tables = [_parse_table_file(file) for file in column_family.live_files()]
+            self._cached_tables[family] = version, [table for table in tables if _family_of(table) == family]
+        return self._cached_tables[family][1]
 
     def compact(self, family: int, span: Span) -> bool:
         """Flushes the column family's memtable, and compacts the key range ``span`` through all levels.
@@ -567,32 +576,32 @@ class _Compactor:
             return False
         if self._space.is_low:
             # RocksDB frees the write-ahead log only when all column families are flushed.
-            for other in range(len(FAMILIES)):
-                self._flush(other)
-        before = set(tables_in(span, self.tables(family)))
+            for other_family in range(len(FAMILIES)):
+                self._flush(other_family)
+        tables_before = set(tables_in(span, self.tables(family)))
         options = CompactOptions()
         # Otherwise a table may just move to the last level, with its tombstones.
         options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
         # This call does not report errors.
         self._families[family].compact_range(span.begin, span.end, options)
-        return not before or not before.issubset(self.tables(family))
+        return not tables_before or not tables_before.issubset(self.tables(family))
 
     def cancel(self) -> None:
         """Permanently stops RocksDB's background flushes and compactions, without waiting for them to end."""
         self._families[STATE].cancel_all_background(False)
 
     def _flush(self, family: int) -> bool:
-        part = self._families[family]
-        if self._space.free < 2 * _number(part, "cur-size-all-mem-tables") + _MIB:
+        column_family = self._families[family]
+        if self._space.free < 2 * _int_property(column_family, "cur-size-all-mem-tables") + _MIB:
             return False
         try:
-            part.flush(True)
+            column_family.flush(True)
         except Exception:  # RocksDB keeps the error, and the next write or the closing reports it.
             return False
         return True
 
 
-def _table_file(file: Mapping[str, Any]) -> TableFile:
+def _parse_table_file(file: Mapping[str, Any]) -> TableFile:
     first, last = file["start_key"], file["end_key"]
     return TableFile(file["name"], file["level"], first, last, file["size"], tombstones=file["num_deletions"])
 
@@ -610,29 +619,29 @@ def _put_all(
     prefix: bytes,
     rows: Mapping[bytes, bytes | None],
     handle: ColumnFamily,
-    removed: list[bytes],
+    deleted_keys: list[bytes],
 ) -> None:
-    """Sets rows, or deletes those whose value is None and adds their keys to ``removed``."""
+    """Sets rows, or deletes those whose value is None and adds their keys to ``deleted_keys``."""
     put = batch.put
     for key, value in rows.items():
         if value is None:
-            whole = prefix + key
-            batch.delete(whole, handle)
-            removed.append(whole)
+            full_key = prefix + key
+            batch.delete(full_key, handle)
+            deleted_keys.append(full_key)
         else:
             put(prefix + key, value, handle)
 
 
-def _number(family: Rdict, name: str) -> int:
+def _int_property(family: Rdict, name: str) -> int:
     return family.property_int_value("rocksdb." + name) or 0
 
 
-def _is_refusal(error: Exception) -> bool:
+def _is_throttled_write(error: Exception) -> bool:
     """Whether RocksDB refused the write because it would have had to wait."""
     return str(error).startswith("Result incomplete")
 
 
-def _is_pause(error: Exception) -> bool:
+def _is_disk_full_pause(error: Exception) -> bool:
     """Whether ``error`` means that RocksDB has only paused writes, because the disk was full when it wrote a
     table file. RocksDB retries that by itself every few seconds. Returns False for a failed write to the
     write-ahead log, from which RocksDB cannot recover."""
@@ -646,24 +655,26 @@ def _is_damage(text: str) -> bool:
     return text.startswith("Corruption") or "No such file or directory" in text
 
 
-def _mark(directory: StoreDirectory, reason: str) -> StoreDamaged:
+def _mark_damaged(directory: StoreDirectory, reason: str) -> StoreDamaged:
     try:
         return StoreDamaged(directory.mark_damaged(reason))
     except OSError as error:
         return StoreDamaged(f"{reason}; the directory could not be marked as damaged: {error.strerror}")
 
 
-def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, is_new: bool) -> Rdict:
-    cache = _block_cache(settings.cache_bytes)
+def _open_database(
+    directory: StoreDirectory, settings: StoreSettings, reserve: int, *, is_new: bool
+) -> Rdict:
+    cache = _create_block_cache(settings.cache_bytes)
     with view_of_options(directory, _OPTIONS) as view:
         options, _ = Options.load_latest(str(view))
-    _set_family(options, cache, 64 << 10, settings, reserve)  # The default column family has no rows.
+    _configure_family(options, cache, 64 << 10, settings, reserve)  # The default column family has no rows.
     options.create_if_missing(is_new)
     options.create_missing_column_families(is_new)
     # The write-ahead log was already checked and repaired, so any remaining fault must make the open fail.
     options.set_wal_recovery_mode(DBRecoveryMode.absolute_consistency())
     options.set_paranoid_checks(True)
-    options.set_max_total_wal_size(_fitted(settings.wal_bytes_max, settings, reserve))
+    options.set_max_total_wal_size(_scale_to_reserve(settings.wal_bytes_max, settings, reserve))
     options.set_max_background_jobs(settings.background_jobs)
     _bound_open_files(options)
     options.set_stats_dump_period_sec(0)
@@ -678,11 +689,11 @@ def _open(directory: StoreDirectory, settings: StoreSettings, reserve: int, *, i
     buffers = {"log": settings.write_buffer_bytes, "meta": _MIB, "state": settings.write_buffer_bytes}
     families = {name: Options(raw_mode=True) for name in FAMILIES}
     for name, family in families.items():
-        _set_family(family, cache, buffers[name], settings, reserve)
+        _configure_family(family, cache, buffers[name], settings, reserve)
     return Rdict(str(directory.database), options, column_families=families)
 
 
-def _block_cache(size: int) -> Cache:
+def _create_block_cache(size: int) -> Cache:
     """Returns a cache with a single shard.
 
     RocksDB splits a new cache into shards of as little as 512 KiB. A block with a larger value fits into
@@ -693,7 +704,7 @@ def _block_cache(size: int) -> Cache:
     return cache
 
 
-def _fitted(size: int, settings: StoreSettings, reserve: int) -> int:
+def _scale_to_reserve(size: int, settings: StoreSettings, reserve: int) -> int:
     """Shrinks a buffer or file size in proportion to a small disk's reserve, the space that the node keeps
     free. The flushes and compactions that are pending when the node stops accepting data must fit into the
     reserve, or RocksDB stops all writes."""
@@ -706,16 +717,16 @@ def _bound_open_files(options: Options) -> None:
     """Limits RocksDB's open table (SST) files to half of the file descriptors that the process has left. By
     default RocksDB keeps all these files open."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    left = math.inf if limit == resource.RLIM_INFINITY else limit - len(os.listdir("/dev/fd"))
-    most = int(min(OPEN_TABLES_MAX, max(0, left // 2)))
-    options.set_max_open_files(most)
+    free_descriptors = math.inf if limit == resource.RLIM_INFINITY else limit - len(os.listdir("/dev/fd"))
+    max_open_files = int(min(OPEN_TABLES_MAX, max(0, free_descriptors // 2)))
+    options.set_max_open_files(max_open_files)
     # Each shard of the table cache keeps at least one file open, so the default of 64 shards could exceed the
     # limit.
-    options.set_table_cache_num_shard_bits(min(6, max(1, most // 16).bit_length() - 1))
+    options.set_table_cache_num_shard_bits(min(6, max(1, max_open_files // 16).bit_length() - 1))
     options.set_max_file_opening_threads(1)
 
 
-def _set_family(
+def _configure_family(
     options: Options, cache: Cache, write_buffer_bytes: int, settings: StoreSettings, reserve: int
 ) -> None:
     tables = BlockBasedOptions()
@@ -730,9 +741,9 @@ def _set_family(
     tables.set_pin_top_level_index_and_filter(True)
     tables.set_format_version(5)
     options.set_block_based_table_factory(tables)
-    options.set_write_buffer_size(_fitted(write_buffer_bytes, settings, reserve))
+    options.set_write_buffer_size(_scale_to_reserve(write_buffer_bytes, settings, reserve))
     options.set_max_write_buffer_number(3)
-    table_bytes = _fitted(TABLE_BYTES, settings, reserve)
+    table_bytes = _scale_to_reserve(TABLE_BYTES, settings, reserve)
     options.set_target_file_size_base(table_bytes)
     # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite. But each
     # must fit into the disk's reserve. After a compaction has run out of space, RocksDB refuses all
@@ -744,24 +755,26 @@ def _set_family(
     options.set_level_zero_stop_writes_trigger(48)
     options.set_level_compaction_dynamic_level_bytes(False)
     # The tables of the first levels are rewritten soon. Compressing them would only cost CPU time.
-    plain, packed = DBCompressionType.none(), DBCompressionType.lz4()
-    options.set_compression_per_level([plain, plain, packed, packed, packed, packed, packed])
+    uncompressed, compressed = DBCompressionType.none(), DBCompressionType.lz4()
+    options.set_compression_per_level(
+        [uncompressed, uncompressed, compressed, compressed, compressed, compressed, compressed]
+    )
 
 
-def _oldest_log(directory: StoreDirectory) -> int:
+def _oldest_needed_wal(directory: StoreDirectory) -> int:
     """Number of the oldest write-ahead log file that RocksDB still needs. A killed process may leave older
     log files behind, but their content is already in table (SST) files."""
     try:
         with view_without_log(directory) as view:
-            database = _read_only(view)
-            oldest = _number(database, _OLDEST_LOG)
+            database = _open_read_only(view)
+            oldest = _int_property(database, _OLDEST_LOG)
             database.close()
     except Exception as error:
-        raise _open_failure(directory, error) from error
+        raise _convert_open_error(directory, error) from error
     return oldest
 
 
-def _read_only(view: Path) -> Rdict:
+def _open_read_only(view: Path) -> Rdict:
     families = {name: Options(raw_mode=True) for name in FAMILIES}
     options = Options(raw_mode=True)
     _bound_open_files(options)
@@ -774,7 +787,7 @@ class StoredTables:
 
     def __init__(self, database: Rdict) -> None:
         self._database: Final = database
-        self.oldest_log: Final = _number(database, _OLDEST_LOG)
+        self.oldest_log: Final = _int_property(database, _OLDEST_LOG)
         """Number of the oldest write-ahead log file that is not in tables yet."""
 
     def rows(self, family: int) -> Iterator[tuple[bytes, bytes]]:
@@ -789,34 +802,34 @@ class StoredTables:
                 iterator.next()
             iterator.status()
         except Exception as error:
-            raise _read_failure(error) from error
+            raise _convert_read_error(error) from error
 
 
 @contextmanager
-def reading_tables(directory: StoreDirectory) -> Iterator[StoredTables]:
+def open_stored_tables(directory: StoreDirectory) -> Iterator[StoredTables]:
     """Opens the RocksDB table (SST) files of a stopped node for reading. If damage is found, the directory is
     not marked as damaged. Raises :class:`StoreDamaged` and :class:`StoreFailed`."""
     with view_without_log(directory) as view:
         try:
-            database = _read_only(view)
+            database = _open_read_only(view)
         except Exception as error:
-            raise _read_failure(error) from error
+            raise _convert_read_error(error) from error
         try:
             yield StoredTables(database)
         finally:
             database.close()
 
 
-def _read_failure(error: Exception) -> Exception:
+def _convert_read_error(error: Exception) -> Exception:
     text = str(error)
     return StoreDamaged(text) if _is_damage(text) else StoreFailed(text)
 
 
-def _open_failure(directory: StoreDirectory, error: Exception) -> Exception:
+def _convert_open_error(directory: StoreDirectory, error: Exception) -> Exception:
     """Returns the exception to raise when RocksDB fails to open with ``error``. If an existing database is
     corrupt or lacks a file or column family, also marks the directory as damaged."""
     text = str(error)
-    lacks = "does not exist" in text or "olumn famil" in text
-    if directory.has_database and (_is_damage(text) or lacks):
-        return _mark(directory, text)
+    is_incomplete = "does not exist" in text or "olumn famil" in text
+    if directory.has_database and (_is_damage(text) or is_incomplete):
+        return _mark_damaged(directory, text)
     return StoreFailed(f"cannot open the database in {directory.database}: {text}")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from quorate.shards.replica.system.hosts import NAME_TAKEN
 from quorate.shards.storage.store.directory import lock_directory
-from quorate.shards.storage.store.own_files import ASIDE, STORE_FILES, is_own_file
+from quorate.shards.storage.store.own_files import SET_ASIDE_PREFIX, STORE_FILES, is_own_file
 from quorate.shards.storage.store.small_file import NEW_SUFFIX, sync_directory, write_small_file
 
 
@@ -26,7 +26,7 @@ def delete_store(data: Path, *, for_new_node: bool) -> Path | None:
     because a new node refuses a directory with foreign files. Returns the directory that has the kept files,
     or None if there are none. Raises ``OSError``.
     """
-    others = []
+    operator_files = []
     # The file `removed` is deleted last. It keeps the rest from being used, and lets the next start finish
     # the deletion.
     for path in sorted(data.iterdir()):
@@ -34,19 +34,19 @@ def delete_store(data: Path, *, for_new_node: bool) -> Path | None:
             if delete_store(path, for_new_node=for_new_node) is None:
                 remove_if_empty(path)
         elif not is_own_file(path):
-            others += [] if path.name.startswith((".", ASIDE, "lost+found")) else [path]
+            operator_files += [] if path.name.startswith((".", SET_ASIDE_PREFIX, "lost+found")) else [path]
         elif path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         elif path.name != "removed":
             path.unlink()
-    place = data if others else None
-    if others and for_new_node:
-        place = _unused(data, "-files")
-        place.mkdir(mode=0o700)
-        for path in others:
-            path.rename(place / path.name)
+    kept_dir = data if operator_files else None
+    if operator_files and for_new_node:
+        kept_dir = _next_set_aside_path(data, "-files")
+        kept_dir.mkdir(mode=0o700)
+        for path in operator_files:
+            path.rename(kept_dir / path.name)
     (data / "removed").unlink(missing_ok=True)
-    return place
+    return kept_dir
 
 
 def remove_if_empty(directory: Path) -> None:
@@ -56,13 +56,13 @@ def remove_if_empty(directory: Path) -> None:
         directory.rmdir()
 
 
-def stores_set_aside(data: Path) -> list[Path]:
+def list_set_aside_stores(data: Path) -> list[Path]:
     """Returns the ``set-aside*`` subdirectories of a data directory that keep unusable stores. Subdirectories
     with an operator's files are left out."""
-    return sorted(path for path in data.glob(f"{ASIDE}*") if not path.name.endswith("-files"))
+    return sorted(path for path in data.glob(f"{SET_ASIDE_PREFIX}*") if not path.name.endswith("-files"))
 
 
-def set_first_aside(data: Path) -> None:
+def set_main_store_aside(data: Path) -> None:
     """Moves the store in ``data``, which ``quorate recover`` cannot use, into a subdirectory instead of
     deleting it. Marks the recovery as unfinished, so that no node starts in the emptied directory.
 
@@ -72,20 +72,20 @@ def set_first_aside(data: Path) -> None:
     lock = lock_directory(data)
     try:
         write_small_file(data / "unfinished", {})  # Else `serve` could bootstrap an empty cluster here.
-        moving = data / f"{ASIDE}{NEW_SUFFIX}"
+        staging_dir = data / f"{SET_ASIDE_PREFIX}{NEW_SUFFIX}"
         for name in STORE_FILES:
             if os.path.lexists(data / name):
-                moving.mkdir(mode=0o700, exist_ok=True)
-                (data / name).rename(moving / name)
-        if moving.exists():
-            sync_directory(moving)
-            moving.rename(_unused(data, ""))
+                staging_dir.mkdir(mode=0o700, exist_ok=True)
+                (data / name).rename(staging_dir / name)
+        if staging_dir.exists():
+            sync_directory(staging_dir)
+            staging_dir.rename(_next_set_aside_path(data, ""))
         sync_directory(data)
     finally:
         lock.release()
 
 
-def set_further_aside(path: Path) -> bool:
+def set_extra_store_aside(path: Path) -> bool:
     """Takes the store of an additional node of ``serve --processes`` out of use without deleting it. Renames
     its directory ``path``, or the link to it, and returns True.
 
@@ -94,7 +94,7 @@ def set_further_aside(path: Path) -> bool:
     """
     lock = lock_directory(path)
     try:
-        path.rename(_unused(path.parent, path.name))
+        path.rename(_next_set_aside_path(path.parent, path.name))
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
@@ -106,8 +106,8 @@ def set_further_aside(path: Path) -> bool:
     return True
 
 
-def _unused(data: Path, suffix: str) -> Path:
+def _next_set_aside_path(data: Path, suffix: str) -> Path:
     number = 1  # A loop, because mypyc would turn an endless generator expression into a list.
-    while os.path.lexists(path := data / f"{ASIDE}-{number}{suffix}"):
+    while os.path.lexists(path := data / f"{SET_ASIDE_PREFIX}-{number}{suffix}"):
         number += 1
     return path

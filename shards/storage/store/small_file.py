@@ -57,8 +57,8 @@ def read_small_file(path: Path) -> dict[str, Any] | None:
         content = path.read_bytes()
     except FileNotFoundError:
         return None
-    line, _, rest = content.partition(b"\n")
-    if rest != b"%08x\n" % crc32c(line):
+    line, _, checksum_line = content.partition(b"\n")
+    if checksum_line != b"%08x\n" % crc32c(line):
         raise SmallFileDamaged(f"{path} fails its checksum")
     fields = json.loads(line)
     if not isinstance(fields, dict):

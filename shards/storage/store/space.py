@@ -23,19 +23,19 @@ _MIB: Final = 1 << 20
 RESERVE_BYTES_MAX: Final = 256 * _MIB
 """With less free space than this, or than a quarter of a small disk, the node takes no new data."""
 _RESERVE_DIVISOR: Final = 4
-_KEPT_DIVISOR: Final = 4
+_BALLAST_DIVISOR: Final = 4
 """The ballast file, which the node deletes when the disk is full, has ``reserve // _KEPT_DIVISOR`` bytes."""
 _SEVERE_DIVISOR: Final = 6
 """With less than ``reserve // _SEVERE_DIVISOR`` bytes free, followers accept no entries."""
 _ROOM_DIVISOR: Final = 8
 """With less than ``reserve // _ROOM_DIVISOR`` bytes free, the store writes nothing."""
-_CHECK_S: Final = 0.005
+_RECHECK_INTERVAL_S: Final = 0.005
 """While there is room, writes reuse a measurement of the free space for this long."""
 _WAIT_S: Final = 0.02
-_RELEASE_S: Final = 0.5
+_BALLAST_RELEASE_DELAY_S: Final = 0.5
 """The disk must have been full for this long before the ballast file is deleted. Otherwise the program that
 is filling the disk would take the freed space, too."""
-FILE: Final = ".reserve"
+BALLAST_FILE: Final = ".reserve"
 
 
 def directory_bytes(directory: Path) -> int:
@@ -59,15 +59,15 @@ class DiskSpace:
     """The free space of the disk with a node's data. :meth:`has_room` may be called on any thread."""
 
     __slots__ = (
+        "_ballast_file",
+        "_bytes_left",
         "_checked_s",
         "_directory",
-        "_file",
-        "_left",
+        "_full_since_s",
         "_measure",
         "_now",
-        "_short_since_s",
         "free",
-        "gives_up",
+        "is_stopping",
         "is_wanted",
         "keeps",
         "reserve",
@@ -85,62 +85,62 @@ class DiskSpace:
         """``keeps`` says whether to keep a ballast file: a placeholder that is deleted to free space when the
         disk is full. The attribute ``keeps`` may be changed later. The simulator replaces ``measure``."""
         self._directory: Final = directory
-        self._file: Final = directory / FILE
+        self._ballast_file: Final = directory / BALLAST_FILE
         self.keeps = keeps
         self._now: Final = now
         self._checked_s = 0.0
-        self._left = 0
+        self._bytes_left = 0
         """The free bytes at the last check, less the writes since."""
-        self._short_since_s: float | None = None
+        self._full_since_s: float | None = None
         """The time since which the disk has been full; None while it has room."""
         self.table_bytes = 0
         """The size of the store's tables, which the store updates."""
         self.is_wanted = False
         """True while a snapshot or slot move is waiting for disk space on this node, so that the store frees
         the space of deleted rows sooner."""
-        self.gives_up = False
+        self.is_stopping = False
         """Set when the node stops, so that :meth:`wait_for_room` stops waiting."""
         self._measure: Final = measure
         self.free, size = measure(directory)
         self.reserve: Final = min(RESERVE_BYTES_MAX, size // _RESERVE_DIVISOR)
         if not self.has_room():
-            self._release()
+            self._release_ballast()
 
     def has_room(self, size: int = 0) -> bool:
         """Whether the store may write ``size`` bytes. Call it before each write; it is cheap."""
         now = self._now()
         needed = self.reserve // _ROOM_DIVISOR + size
-        if self._left >= needed and now - self._checked_s < _CHECK_S:
-            self._left -= size
+        if self._bytes_left >= needed and now - self._checked_s < _RECHECK_INTERVAL_S:
+            self._bytes_left -= size
             return True
         self._checked_s = now
-        self._left = self._look()
-        if self._left < needed and self._release_in_time():
-            self._left = self._look()
-        if self._left < needed:
+        self._bytes_left = self._measure_free()
+        if self._bytes_left < needed and self._release_ballast_if_due():
+            self._bytes_left = self._measure_free()
+        if self._bytes_left < needed:
             return False
-        self._short_since_s = None
-        self._left -= size
+        self._full_since_s = None
+        self._bytes_left -= size
         return True
 
     def wait_for_room(self) -> bool:
         """Blocks until the store may write. False if the node stops before that."""
         while not self.has_room():
-            if self.gives_up:
+            if self.is_stopping:
                 return False
             time.sleep(_WAIT_S)
         return True
 
-    def check(self, previous: int) -> int:
+    def check(self, previous_shortage: int) -> int:
         """Measures the disk's free space, and returns how short of space it is, as a :class:`Shortage`.
-        ``previous`` is the result of the last call. Call it several times a second."""
-        free = self._look()
+        ``previous_shortage`` is the result of the last call. Call it several times a second."""
+        free = self._measure_free()
         if free < self.reserve // _SEVERE_DIVISOR:
-            if self._release_in_time():
-                return self.check(previous)
+            if self._release_ballast_if_due():
+                return self.check(previous_shortage)
             return Shortage.SEVERE
-        self._short_since_s = None
-        if free < self.reserve or (previous and self.is_low):
+        self._full_since_s = None
+        if free < self.reserve or (previous_shortage and self.is_low):
             return Shortage.LOW
         return Shortage.NONE
 
@@ -151,7 +151,7 @@ class DiskSpace:
         that it does not flap between both states."""
         return self.free < self.reserve + self.reserve // 4
 
-    def _look(self) -> int:
+    def _measure_free(self) -> int:
         try:
             self.free = self._measure(self._directory)[0]
         except FileNotFoundError as error:
@@ -162,43 +162,43 @@ class DiskSpace:
     def spare(self) -> int:
         """The free bytes, as of the last check, that data may use. This excludes the reserve, and the space
         for a ballast file that has yet to be created."""
-        is_due = self.keeps and not self._file.exists()
-        return self.free - self.reserve - (self.reserve // _KEPT_DIVISOR if is_due else 0)
+        needs_ballast = self.keeps and not self._ballast_file.exists()
+        return self.free - self.reserve - (self.reserve // _BALLAST_DIVISOR if needs_ballast else 0)
 
     @property
-    def must_keep(self) -> bool:
+    def should_create_ballast(self) -> bool:
         """Whether to create the ballast file now, a placeholder that is deleted to free space when the disk
         is full. True if that file is enabled, does not exist yet, and the disk has enough space for it."""
         if not hasattr(os, "posix_fallocate"):
             return False
-        return self.keeps and self.free >= 2 * self.reserve and not self._file.exists()
+        return self.keeps and self.free >= 2 * self.reserve and not self._ballast_file.exists()
 
-    def keep(self) -> None:
+    def create_ballast(self) -> None:
         """Creates the ballast file, which reserves space for when the disk is full. May take long on a file
         system that cannot reserve space. Raises ``OSError``."""
-        descriptor = open_to_write(self._file, os.O_WRONLY)
+        descriptor = open_to_write(self._ballast_file, os.O_WRONLY)
         try:
             if sys.platform != "darwin":
-                os.posix_fallocate(descriptor, 0, self.reserve // _KEPT_DIVISOR)
+                os.posix_fallocate(descriptor, 0, self.reserve // _BALLAST_DIVISOR)
         except OSError:
-            self._file.unlink(missing_ok=True)
+            self._ballast_file.unlink(missing_ok=True)
             raise
         finally:
             os.close(descriptor)
 
-    def _release_in_time(self) -> bool:
+    def _release_ballast_if_due(self) -> bool:
         """Deletes the ballast file, which only reserves space, once the disk has been full for a while.
         Returns whether that has freed space."""
         now = self._now()
-        if self._short_since_s is None:
-            self._short_since_s = now
-        return now - self._short_since_s >= _RELEASE_S and self._release()
+        if self._full_since_s is None:
+            self._full_since_s = now
+        return now - self._full_since_s >= _BALLAST_RELEASE_DELAY_S and self._release_ballast()
 
-    def _release(self) -> bool:
+    def _release_ballast(self) -> bool:
         """Deletes the ballast file, which only reserves space for when the disk is full. Returns whether that
         has freed space."""
         with suppress(FileNotFoundError):
-            had = self._file.stat().st_size > 0
-            self._file.unlink()
-            return had
+            had_content = self._ballast_file.stat().st_size > 0
+            self._ballast_file.unlink()
+            return had_content
         return False

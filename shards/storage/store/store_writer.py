@@ -16,18 +16,27 @@ from quorate.shards.replica.interfaces.store import Batch, LogTimes, Store
 class StoreWriter:
     """Numbers batches, writes them in order, and remembers which groups wait for their sync."""
 
-    __slots__ = ("_next", "_refused", "_requested", "_store", "_synced", "_waits", "_written", "syncs")
+    __slots__ = (
+        "_next_round",
+        "_refused_batches",
+        "_requested",
+        "_store",
+        "_synced",
+        "_waits",
+        "_written",
+        "syncs",
+    )
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._next = store.last_round + 1
+        self._next_round = store.last_round + 1
         self._written = store.last_round
         """The last batch that the store has accepted. Invariants: ``_synced <= _written < _next`` and
         ``_requested <= _written``."""
         # Start at -1, because batches that an earlier process wrote may not be durable yet.
         self._requested = -1
         self._synced = -1
-        self._refused: deque[tuple[int, Batch]] = deque()
+        self._refused_batches: deque[tuple[int, Batch]] = deque()
         """The batches that wait to be written, in order: exactly those with ``_written < number < _next``."""
         self._waits: deque[tuple[int, list[SyncWait]]] = deque()
         self.syncs = 0
@@ -36,7 +45,7 @@ class StoreWriter:
     @property
     def next_round(self) -> int:
         """The number of the next batch."""
-        return self._next
+        return self._next_round
 
     @property
     def written(self) -> int:
@@ -57,7 +66,7 @@ class StoreWriter:
     def is_stalled(self) -> bool:
         """Whether a write batch waits for a retry, because the store is throttling writes or the disk is
         full."""
-        return bool(self._refused)
+        return bool(self._refused_batches)
 
     @property
     def log_times(self) -> LogTimes:
@@ -66,53 +75,53 @@ class StoreWriter:
 
     def batch(self) -> Batch:
         """Returns an empty write batch with the next round number."""
-        return self._store.batch(self._next)
+        return self._store.batch(self._next_round)
 
     def write(self, batch: Batch, waits: list[SyncWait]) -> bool:
         """Writes the batch, or queues it after batches that the store has refused. ``waits`` is the work that
-        groups may do only when the batch is durable; :meth:`due` returns it then.
+        groups may do only when the batch is durable; :meth:`pop_ready_work` returns it then.
 
         Returns whether the batch is in the store. Raises ``StoreFailed``.
         """
-        is_left_out = batch.is_empty and not _have_reads(waits)
+        is_skipped = batch.is_empty and not _have_reads(waits)
         if waits:
             # If this round writes nothing, its replies still depend on earlier batches, and wait for their
             # sync.
-            self._waits.append((self._next - 1 if is_left_out else self._next, waits))
-        if is_left_out:
-            return not self._refused
+            self._waits.append((self._next_round - 1 if is_skipped else self._next_round, waits))
+        if is_skipped:
+            return not self._refused_batches
         return self._write(batch)
 
     def probe(self) -> None:
         """Writes an empty batch and requests its sync, which shows whether the disk works."""
         self._write(self.batch())
-        self.sync_last()
+        self.request_sync()
 
     def _write(self, batch: Batch) -> bool:
-        number = self._next
-        self._next += 1
-        if self._refused or not self._store.write(batch):
-            self._refused.append((number, batch))
+        number = self._next_round
+        self._next_round += 1
+        if self._refused_batches or not self._store.write(batch):
+            self._refused_batches.append((number, batch))
             return False
         self._written = number
         return True
 
-    def sync_last(self) -> None:
+    def request_sync(self) -> None:
         """Requests a sync of the last batch, although no group waits for it."""
-        self._waits.append((self._next - 1, []))
+        self._waits.append((self._next_round - 1, []))
 
     def retry(self) -> bool:
         """Retries, in order, the write batches that the store could not accept earlier. Returns whether all
         are written now."""
-        while self._refused:
-            number, batch = self._refused[0]
+        while self._refused_batches:
+            number, batch = self._refused_batches[0]
             if not self._store.write(batch):
                 return False
             self._written = number
-            self._refused.popleft()
+            self._refused_batches.popleft()
         return True
 
-    def wanted(self) -> int | None:
+    def take_sync_request(self) -> int | None:
         """Returns the newest written round that needs a sync, and records the sync as requested. None if all
         needed syncs were requested already."""
         if not self._waits or self._waits[-1][0] <= self._requested:
@@ -125,18 +134,18 @@ class StoreWriter:
                 return number
         return None
 
-    def synced(self, number: int) -> None:
+    def on_synced(self, number: int) -> None:
         """Records that all batches up to ``number`` are durable."""
         if number > self._written:
             raise InvariantViolation(f"round {number} is synced, but {self._written} is the last written")
         self.syncs += 1
         if number > self._synced:
             self._synced = number
-            self._store.synced(number)
+            self._store.on_synced(number)
 
-    def prove(self, number: int) -> None:
-        """Lets :meth:`due` return the linearizable reads that wait for the sync of the write batches up to
-        ``number``, before that sync ends.
+    def release_reads(self, number: int) -> None:
+        """Lets :meth:`pop_ready_work` return the linearizable reads that wait for the sync of the write
+        batches up to ``number``, before that sync ends.
 
         On PostgreSQL, a read waits for a sync only as proof that no other process has taken over the
         database. Call this once the store has confirmed that in another way.
@@ -151,7 +160,7 @@ class StoreWriter:
         if reads:
             self._waits.appendleft((self._synced, reads))
 
-    def due(self) -> list[SyncWait]:
+    def pop_ready_work(self) -> list[SyncWait]:
         """Removes and returns the groups' work that waited for rounds which are now synced."""
         ready: list[SyncWait] = []
         while self._waits and self._waits[0][0] <= self._synced:

@@ -15,11 +15,11 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-BEGIN_S: Final = 0.002
+BEGIN_TIMEOUT_S: Final = 0.002
 """The longest wait for a sync to begin: on a busy host the thread may not get a CPU."""
 
 
-class Durable(Protocol):
+class SyncableStore(Protocol):
     """The part of a store that the sync thread needs."""
 
     def sync(self) -> None:
@@ -41,16 +41,16 @@ class SyncRequests:
     ``done`` is called on the loop's thread with the highest round of each successful sync.
     """
 
-    __slots__ = ("_begun", "_done", "_is_new", "_last", "_loop", "_queue")
+    __slots__ = ("_begun", "_last_requested", "_loop", "_on_done", "_queue", "_should_wait")
 
-    def __init__(self, loop: EventLoop, done: Callable[[int], object]) -> None:
+    def __init__(self, loop: EventLoop, on_done: Callable[[int], object]) -> None:
         self._loop: Final = loop
-        self._done: Final = done
+        self._on_done: Final = on_done
         self._begun: Final = threading.Lock()
         """Released by the sync thread when a sync begins."""
-        self._last: int | None = None
+        self._last_requested: int | None = None
         """The last round that was requested and is not known to be durable."""
-        self._is_new = False
+        self._should_wait = False
         """Whether :meth:`begin` should wait for the latest request: no other sync was running when it was
         made, and :meth:`begin` has not waited for it yet."""
         self._queue: Final[queue.SimpleQueue[int | None]] = queue.SimpleQueue()
@@ -60,58 +60,58 @@ class SyncRequests:
     def request(self, round_number: int) -> None:
         """Requests a sync of everything written so far, up to ``round_number``. The ``done`` callback reports
         its completion, unless a sync has failed or :meth:`close` was called."""
-        if self._last is None:
-            self._is_new = True
+        if self._last_requested is None:
+            self._should_wait = True
             self._begun.acquire(blocking=False)
-        self._last = round_number
+        self._last_requested = round_number
         self._queue.put(round_number)
 
     def begin(self) -> None:
-        """Waits until the requested sync begins, about 50 µs and at most ``BEGIN_S``. Returns at once if
-        another sync was running at the request.
+        """Waits until the requested sync begins, about 50 µs and at most ``BEGIN_TIMEOUT_S``. Returns at once
+        if another sync was running at the request.
 
         Waiting releases the GIL. Otherwise the event loop's further work would delay the start of the sync
         thread.
         """
-        if self._is_new:
-            self._is_new = False
-            self._begun.acquire(timeout=BEGIN_S)
+        if self._should_wait:
+            self._should_wait = False
+            self._begun.acquire(timeout=BEGIN_TIMEOUT_S)
 
     def close(self) -> None:
         """Tells the sync thread to stop after the syncs that were already requested."""
         self._queue.put(None)
 
     def _finish(self, round_number: int) -> object:
-        if self._last == round_number:
-            self._last = None
-        return self._done(round_number)
+        if self._last_requested == round_number:
+            self._last_requested = None
+        return self._on_done(round_number)
 
     # --- On the thread that syncs -------------------------------------------------------------------
 
     @property
     def requested(self) -> int | None:
         """The last round for which a sync was requested; None if that round is known to be durable."""
-        return self._last
+        return self._last_requested
 
     def take(self, timeout_s: float | None = None) -> int | None:
         """Waits for requests, and returns the highest requested round. Returns None after the timeout, or
         after :meth:`close`."""
         try:
-            wanted = self._queue.get(timeout=timeout_s)
+            highest_round = self._queue.get(timeout=timeout_s)
         except queue.Empty:
             return None
-        while wanted is not None and not self._queue.empty():
-            later = self._queue.get()
-            if later is None:
+        while highest_round is not None and not self._queue.empty():
+            next_request = self._queue.get()
+            if next_request is None:
                 # Put the stop signal back, so that it is seen after the earlier requests are synced.
                 self._queue.put(None)
                 break
-            wanted = max(wanted, later)
+            highest_round = max(highest_round, next_request)
         if self._begun.locked():
             self._begun.release()
-        return wanted
+        return highest_round
 
-    def synced(self, round_number: int) -> None:
+    def report_synced(self, round_number: int) -> None:
         """Reports that a round which :meth:`take` returned is durable."""
         self._loop.run_sync_soon(self._finish, round_number)
 
@@ -125,18 +125,18 @@ class SyncThread(SyncRequests):
     could not write.
     """
 
-    __slots__ = ("_failed", "_store", "_thread")
+    __slots__ = ("_on_failure", "_store", "_thread")
 
     def __init__(
         self,
-        store: Durable,
+        store: SyncableStore,
         loop: EventLoop,
-        done: Callable[[int], object],
-        failed: Callable[[Exception], object],
+        on_done: Callable[[int], object],
+        on_failure: Callable[[Exception], object],
     ) -> None:
-        super().__init__(loop, done)
+        super().__init__(loop, on_done)
         self._store: Final = store
-        self._failed: Final = failed
+        self._on_failure: Final = on_failure
         self._thread: Final = threading.Thread(target=self._run, name="log syncer", daemon=True)
         self._thread.start()
 
@@ -146,10 +146,10 @@ class SyncThread(SyncRequests):
         self._thread.join()
 
     def _run(self) -> None:
-        while (wanted := self.take()) is not None:
+        while (round_number := self.take()) is not None:
             try:
                 self._store.sync()
             except Exception as error:
-                self._loop.run_sync_soon(self._failed, error)
+                self._loop.run_sync_soon(self._on_failure, error)
                 return
-            self.synced(wanted)
+            self.report_synced(round_number)

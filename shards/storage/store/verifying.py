@@ -9,17 +9,17 @@ from typing import Final, NamedTuple
 from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.messages.log_record import decode_record
 from quorate.shards.storage.store.batch import FAMILIES, LOG, META
-from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, reading_directory
-from quorate.shards.storage.store.layout import opened
-from quorate.shards.storage.store.recovery import missing_log
-from quorate.shards.storage.store.rocks import StoredTables, reading_tables
+from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, lock_for_reading
+from quorate.shards.storage.store.layout import verify_checksum
+from quorate.shards.storage.store.recovery import describe_missing_wal
+from quorate.shards.storage.store.rocks import StoredTables, open_stored_tables
 from quorate.shards.storage.store.wal import check_wal, wal_files
 
-_ROWS_A_STEP: Final = 1000
+_ROWS_PER_REPORT: Final = 1000
 """The number of rows that are read between two progress reports."""
 
 
-class Part(NamedTuple):
+class VerifyResult(NamedTuple):
     """The result of verifying one column family, or the write-ahead log."""
 
     part: str
@@ -30,7 +30,7 @@ class Part(NamedTuple):
     """A description of the first damage found; empty if there is none."""
 
 
-def verify(path: Path, progress: Callable[[int], object]) -> list[Part]:
+def verify(path: Path, progress: Callable[[int], object]) -> list[VerifyResult]:
     """Reads all data in a stopped node's directory and verifies its checksums. Returns one result for each
     column family, and one for the write-ahead log. ``progress`` gets the number of rows read so far. Blocks.
 
@@ -38,23 +38,25 @@ def verify(path: Path, progress: Callable[[int], object]) -> list[Part]:
     :class:`StoreDamaged` if it is marked as damaged or its tables cannot be opened. Raises ``StoreFailed``
     and ``OSError`` if the disk fails.
     """
-    with reading_directory(path) as directory:
+    with lock_for_reading(path) as directory:
         if not directory.has_database:
             raise DirectoryRefused(f"{path} has no data yet: its node has never run")
-        with reading_tables(directory) as tables:
-            log = _read_log(directory, tables.oldest_log)
-            parts: list[Part] = []
+        with open_stored_tables(directory) as tables:
+            log = _verify_wal(directory, tables.oldest_log)
+            parts: list[VerifyResult] = []
             for family in range(len(FAMILIES)):
-                before = sum(part.rows or 0 for part in parts)
-                parts.append(_read_rows(tables, family, before, progress))
+                rows_before = sum(part.rows or 0 for part in parts)
+                parts.append(_verify_family(tables, family, rows_before, progress))
     return [*parts, log]
 
 
-def _read_rows(tables: StoredTables, family: int, before: int, progress: Callable[[int], object]) -> Part:
+def _verify_family(
+    tables: StoredTables, family: int, rows_before: int, progress: Callable[[int], object]
+) -> VerifyResult:
     """Reads and verifies all rows of a column family. RocksDB checks each block's checksum. Log entries and
     rows of ``meta`` have checksums of their own, which are checked too.
 
-    ``progress`` is called regularly with the number of rows read, counted on from ``before``.
+    ``progress`` is called regularly with the number of rows read, counted on from ``rows_before``.
     """
     rows = size = 0
     fault = ""
@@ -62,21 +64,23 @@ def _read_rows(tables: StoredTables, family: int, before: int, progress: Callabl
         for key, row in tables.rows(family):
             rows += 1
             size += len(key) + len(row)
-            if rows % _ROWS_A_STEP == 0:
-                progress(before + rows)
+            if rows % _ROWS_PER_REPORT == 0:
+                progress(rows_before + rows)
             if family == LOG:
                 decode_record(row)
             elif family == META:
-                opened(key, row)
+                verify_checksum(key, row)
     except StoreDamaged as error:
         fault = str(error)
-    return Part(FAMILIES[family], rows, size, fault)
+    return VerifyResult(FAMILIES[family], rows, size, fault)
 
 
-def _read_log(directory: StoreDirectory, oldest: int) -> Part:
+def _verify_wal(directory: StoreDirectory, oldest: int) -> VerifyResult:
     """Verifies the write-ahead log files from number ``oldest`` on. Incomplete writes that a crash has left
     at the end do not count as damage, because they were never acknowledged."""
     report = check_wal(directory.database, oldest)
     size = sum(path.stat().st_size for path in wal_files(directory.database))
-    fault = f"round {report.lost} was synced but is missing ({report.fault})" if report.is_damage else ""
-    return Part("write-ahead log", None, size, fault or missing_log(directory, oldest))
+    fault = (
+        f"round {report.lost_round} was synced but is missing ({report.fault})" if report.is_damage else ""
+    )
+    return VerifyResult("write-ahead log", None, size, fault or describe_missing_wal(directory, oldest))

@@ -46,7 +46,7 @@ class GroupRows:
         ``StoreFailed``, ``StoreDamaged``, here or from the iterator."""
         begin = self._prefix + start
         stop = self._end if end is None else self._prefix + end
-        return between(self._reader.cursor, begin, stop, len(self._prefix), reverse)
+        return scan_range(self._reader.cursor, begin, stop, len(self._prefix), reverse)
 
 
 class GroupSnapshot:
@@ -67,7 +67,7 @@ class GroupSnapshot:
         """The row's value, or None. Raises ``StoreFailed``, ``StoreDamaged``."""
         key = self._prefix + key
         cursor = self._cursor
-        cursor.user = None
+        cursor.last_scan = None
         try:
             cursor.iterator.seek(key)
             if cursor.iterator.valid():
@@ -84,33 +84,35 @@ class GroupSnapshot:
         ``StoreDamaged``."""
         begin = self._prefix + start
         stop = self._end if end is None else self._prefix + end
-        return between(lambda _: self._cursor, begin, stop, len(self._prefix), reverse)
+        return scan_range(lambda _: self._cursor, begin, stop, len(self._prefix), reverse)
 
 
-def between(
-    cursor_before: Callable[[bytes], Cursor], begin: bytes, stop: bytes, cut: int, reverse: bool
+def scan_range(
+    cursor_before: Callable[[bytes], Cursor], begin: bytes, stop: bytes, prefix_length: int, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Returns an iterator over the rows with ``begin <= key < stop``, without the first ``cut`` bytes of each
-    key. ``cursor_before`` returns a cursor for keys before its argument."""
+    """Returns an iterator over the rows with ``begin <= key < stop``, without the first ``prefix_length``
+    bytes of each key. ``cursor_before`` returns a cursor for keys before its argument."""
     if begin >= stop:
         return iter(())
-    return (backward if reverse else forward)(cursor_before(stop), begin, stop, cut)
+    return (scan_backward if reverse else scan_forward)(cursor_before(stop), begin, stop, prefix_length)
 
 
-def forward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
-    """Yields the rows with ``begin <= key < stop`` in ascending order, without the first ``cut`` bytes of
-    each key."""
+def scan_forward(
+    cursor: Cursor, begin: bytes, stop: bytes, prefix_length: int
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yields the rows with ``begin <= key < stop`` in ascending order, without the first ``prefix_length``
+    bytes of each key."""
     this_scan = object()
     try:
         cursor.iterator.seek(begin)
-        cursor.user = this_scan
-        row = _row(cursor.iterator)
+        cursor.last_scan = this_scan
+        row = _current_row(cursor.iterator)
         while row is not None and row[0] < stop:
             key, value = row
-            yield key[cut:], value
-            if cursor.user is not this_scan:
+            yield key[prefix_length:], value
+            if cursor.last_scan is not this_scan:
                 cursor.iterator.seek(key)
-                cursor.user = this_scan
+                cursor.last_scan = this_scan
             row = _next_row(cursor.iterator)
     except Exception as error:
         raise cursor.failure(error) from error
@@ -118,10 +120,10 @@ def forward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tup
 
 def _next_row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
     iterator.next()
-    return _row(iterator)
+    return _current_row(iterator)
 
 
-def _row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
+def _current_row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
     key = iterator.key()
     if key is None:
         iterator.status()
@@ -129,9 +131,11 @@ def _row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
     return key, iterator.value()
 
 
-def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
-    """Yields the rows with ``begin <= key < stop`` in descending order, without the first ``cut`` bytes of
-    each key.
+def scan_backward(
+    cursor: Cursor, begin: bytes, stop: bytes, prefix_length: int
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yields the rows with ``begin <= key < stop`` in descending order, without the first ``prefix_length``
+    bytes of each key.
 
     Each key is compared with ``begin`` here, because rocksdict's setter for an iterator's lower bound wrongly
     sets the upper bound.
@@ -139,16 +143,16 @@ def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tu
     this_scan = object()
     try:
         cursor.iterator.seek_for_prev(stop)
-        cursor.user = this_scan
+        cursor.last_scan = this_scan
         while cursor.iterator.valid():
             key = cursor.iterator.key()
             if key is None or key < begin:
                 return
             if key < stop:
-                yield key[cut:], cursor.iterator.value()
-                if cursor.user is not this_scan:
+                yield key[prefix_length:], cursor.iterator.value()
+                if cursor.last_scan is not this_scan:
                     cursor.iterator.seek(key)
-                    cursor.user = this_scan
+                    cursor.last_scan = this_scan
             cursor.iterator.prev()
         cursor.iterator.status()
     except Exception as error:
@@ -172,14 +176,14 @@ class GroupLog:
     """A group's log; see :class:`quorate.raftgroup.types.LogReader`. The indexes and terms at both ends of
     the log are kept in memory."""
 
-    __slots__ = ("_base_term", "_damaged", "_first", "_group", "_last", "_last_term", "_reader")
+    __slots__ = ("_base_term", "_first", "_group", "_last", "_last_term", "_mark_damaged", "_reader")
 
     def __init__(
-        self, reader: Reader, group: GroupId, damaged: Callable[[str], StoreDamaged], ends: LogEnds
+        self, reader: Reader, group: GroupId, mark_damaged: Callable[[str], StoreDamaged], ends: LogEnds
     ) -> None:
         self._reader: Final = reader
         self._group: Final = group
-        self._damaged: Final = damaged
+        self._mark_damaged: Final = mark_damaged
         self._first = Index(ends.base + 1)
         self._base_term = ends.base_term
         self._last = ends.last
@@ -200,10 +204,10 @@ class GroupLog:
             return self._last_term
         if index == self._first - 1:
             return self._base_term
-        self._check(index)
+        self._check_in_range(index)
         record = self._reader.get(LOG_KEY.pack(self._group, index))
         if record is None:
-            raise self._damaged(f"entry {index} of group {self._group} is missing")
+            raise self._mark_damaged(f"entry {index} of group {self._group} is missing")
         self._decode(index, record)
         return record_term(record)
 
@@ -211,32 +215,32 @@ class GroupLog:
         """Entries from ``low`` to before ``high_exclusive``, or to the end of the log. Their records have at
         most ``bytes_max`` bytes together, unless the first alone has more. Raises ``StoreFailed``,
         ``StoreDamaged``."""
-        self._check(low)
+        self._check_in_range(low)
         high = min(high_exclusive, self._last + 1)
         if low >= high:
             return ()
         entries: list[Entry] = []
         size = 0
-        expected = low
+        expected_index = low
         begin, stop = LOG_KEY.pack(self._group, low), LOG_KEY.pack(self._group, high)
-        for key, record in forward(self._reader.cursor(stop), begin, stop, 0):
-            if key != LOG_KEY.pack(self._group, expected):
+        for key, record in scan_forward(self._reader.cursor(stop), begin, stop, 0):
+            if key != LOG_KEY.pack(self._group, expected_index):
                 break
             size += len(record)
             if entries and size > bytes_max:
                 return entries
-            entries.append(self._decode(expected, record))
-            expected = Index(expected + 1)
-        if expected != high:
-            raise self._damaged(f"entry {expected} of group {self._group} is missing")
+            entries.append(self._decode(expected_index, record))
+            expected_index = Index(expected_index + 1)
+        if expected_index != high:
+            raise self._mark_damaged(f"entry {expected_index} of group {self._group} is missing")
         return entries
 
-    def wrote(self, last: Entry) -> None:
+    def on_append(self, last: Entry) -> None:
         """Updates the log's cached end after a batch was written. ``last`` is now the log's last entry."""
         self._last = last.index
         self._last_term = last.term
 
-    def was_cut(self, index: Index, term: Term, *, keep: bool) -> None:
+    def on_cut(self, index: Index, term: Term, *, keep: bool) -> None:
         """Updates the log's cached bounds after a write batch has deleted the entries up to ``index``, whose
         term is ``term``. If ``keep`` is false, the later entries were deleted too, and the log is now
         empty."""
@@ -245,7 +249,7 @@ class GroupLog:
         if not keep or index == self._last:
             self._last, self._last_term = index, term
 
-    def _check(self, index: Index) -> None:
+    def _check_in_range(self, index: Index) -> None:
         if not self._first <= index <= self._last:
             raise InvariantViolation(
                 f"read of entry {index} of group {self._group}, whose log has {self._first} to {self._last}"
@@ -255,7 +259,9 @@ class GroupLog:
         try:
             entry = decode_record(record)
         except StoreDamaged as error:
-            raise self._damaged(f"group {self._group}, entry {index}: {error}") from error
+            raise self._mark_damaged(f"group {self._group}, entry {index}: {error}") from error
         if entry.index != index:
-            raise self._damaged(f"group {self._group}: the record of entry {index} has entry {entry.index}")
+            raise self._mark_damaged(
+                f"group {self._group}: the record of entry {index} has entry {entry.index}"
+            )
         return entry

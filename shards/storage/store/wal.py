@@ -34,10 +34,10 @@ _HEADER_BYTES: Final = 7
 _RECYCLABLE_HEADER_BYTES: Final = 11
 _RECYCLABLE_MIN: Final = 5
 _TYPE_MAX: Final = 8
-_FULL: Final = 1
-_FIRST: Final = 2
-_MIDDLE: Final = 3
-_LAST: Final = 4
+_FULL_TYPE: Final = 1
+_FIRST_TYPE: Final = 2
+_MIDDLE_TYPE: Final = 3
+_LAST_TYPE: Final = 4
 _BATCH_HEADER_BYTES: Final = 12
 _PUT_IN_COLUMN_FAMILY: Final = 5
 _VARINT_BYTES_MAX: Final = 10
@@ -79,7 +79,7 @@ class WalReport(NamedTuple):
     new part was written. RocksDB reports damage if there are fewer zeros than a record's header has bytes."""
 
     @property
-    def lost(self) -> int | None:
+    def lost_round(self) -> int | None:
         """The number of a write batch that is missing at the first unreadable place in the write-ahead log.
         None if the log is intact, or if the number cannot be determined."""
         if self.fault is None:
@@ -92,14 +92,14 @@ class WalReport(NamedTuple):
     def is_damage(self) -> bool:
         """Whether the write-ahead log has lost durable data: a batch is missing, and a later batch records
         that it had been synced."""
-        return self.lost is not None and self.synced >= self.lost
+        return self.lost_round is not None and self.synced >= self.lost_round
 
 
 def check_wal(directory: Path, oldest: int = 0) -> WalReport:
     """Checks the write-ahead log files in ``directory`` from number ``oldest`` on. The content of older files
     is already in RocksDB's table (SST) files. Changes nothing. Blocks, about 0.3 s for 100 MB. Raises
     ``OSError``."""
-    check = _Check()
+    check = _WalChecker()
     for path in wal_files(directory):
         if int(path.stem) >= oldest:
             check.read(path)
@@ -119,14 +119,14 @@ def wal_files(directory: Path) -> list[Path]:
     return sorted(directory.glob("*.log"), key=lambda path: int(path.stem))
 
 
-class _Check:
+class _WalChecker:
     """Checks the files of a write-ahead log in order. Batches after the first unreadable place are used only
     to tell whether the lost data had been synced."""
 
-    __slots__ = ("_end", "cut", "fault", "last", "later_files", "padded", "resumed", "synced")
+    __slots__ = ("_valid_end", "cut", "fault", "last", "later_files", "padded", "resumed", "synced")
 
     def __init__(self) -> None:
-        self._end = 0
+        self._valid_end = 0
         self.fault: str | None = None
         self.last: int | None = None
         self.synced = 0
@@ -139,71 +139,73 @@ class _Check:
         """Checks the next file of the write-ahead log, and adds the findings to this object's fields."""
         if self.fault is not None:
             self.later_files.append(path)
-        self._end = 0
+        self._valid_end = 0
         data = path.read_bytes()
         for item in read_wal(data, int(path.stem)):
             if isinstance(item, WalBatch):
-                self._batch(path, item)
+                self._on_batch(path, item)
             else:
-                self._fault(path, item.offset, item.what)
-        if self.fault is None and self._end < len(data):
-            self.padded.append((path, self._end))
+                self._record_fault(path, item.offset, item.what)
+        if self.fault is None and self._valid_end < len(data):
+            self.padded.append((path, self._valid_end))
 
-    def _batch(self, path: Path, item: WalBatch) -> None:
+    def _on_batch(self, path: Path, item: WalBatch) -> None:
         row = item.row
         self.synced = max(self.synced, row.synced)
         if self.fault is None:
             if self.last is not None and row.round != self.last + 1:
-                self._fault(path, self._end, f"round {row.round} follows round {self.last}")
+                self._record_fault(path, self._valid_end, f"round {row.round} follows round {self.last}")
             else:
                 self.last = row.round
-                self._end = item.end
+                self._valid_end = item.end
         if self.fault is not None and self.resumed is None:
             self.resumed = row.round
 
-    def _fault(self, path: Path, offset: int, what: str) -> None:
+    def _record_fault(self, path: Path, offset: int, description: str) -> None:
         if self.fault is None:
-            self.fault = f"{path.name} at byte {offset}: {what}"
-            self.cut = (path, self._end)
+            self.fault = f"{path.name} at byte {offset}: {description}"
+            self.cut = (path, self._valid_end)
 
 
 def read_wal(data: bytes, log_number: int) -> Iterator[WalBatch | WalFault]:
     """Yields the intact write batches and the unreadable places of a write-ahead log file, in order. After an
     unreadable place, reading continues at the next complete record, even in the middle of a block."""
     parts: list[bytes] = []
-    began = 0
-    for kind, offset, end, payload in _records(data, log_number):
-        if kind in (_FULL, _FIRST) and parts:
-            yield WalFault(began, "a batch without its end")
+    batch_offset = 0
+    for kind, offset, end, payload in _read_records(data, log_number):
+        if kind in (_FULL_TYPE, _FIRST_TYPE) and parts:
+            yield WalFault(batch_offset, "a batch without its end")
             parts = []
         if kind == 0:
             if parts:
-                yield WalFault(began, "a batch without its end")
+                yield WalFault(batch_offset, "a batch without its end")
                 parts = []
             yield WalFault(offset, payload.decode())
             continue
-        if kind in (_MIDDLE, _LAST) and not parts:
+        if kind in (_MIDDLE_TYPE, _LAST_TYPE) and not parts:
             yield WalFault(offset, "a batch without its beginning")
             continue
-        if kind in (_FULL, _FIRST):
-            began = offset
+        if kind in (_FULL_TYPE, _FIRST_TYPE):
+            batch_offset = offset
         parts.append(payload)
-        if kind in (_FULL, _LAST):
+        if kind in (_FULL_TYPE, _LAST_TYPE):
             batch = b"".join(parts)
             parts = []
-            row = _round_of(batch)
-            yield WalBatch(row, end) if row is not None else WalFault(began, "a batch without its round")
+            row = _read_round_row(batch)
+            yield (
+                WalBatch(row, end) if row is not None else WalFault(batch_offset, "a batch without its round")
+            )
     if parts:
-        yield WalFault(began, "a batch without its end")
+        yield WalFault(batch_offset, "a batch without its end")
 
 
-def _records(data: bytes, log_number: int) -> Iterator[tuple[int, int, int, bytes]]:
+def _read_records(data: bytes, log_number: int) -> Iterator[tuple[int, int, int, bytes]]:
     """Yields the physical records of a RocksDB write-ahead log file, as (type, offset, end, payload). Types 1
     to 4 are a whole batch, or its first, middle or last fragment. Type 0 marks unreadable bytes, with a
     description as the payload."""
     offset = 0
     size = len(data)
-    used = len(data.rstrip(b"\0"))
+    nonzero_size = len(data.rstrip(b"\0"))
     while offset < size:
         room = BLOCK_BYTES - offset % BLOCK_BYTES
         if room < _HEADER_BYTES:
@@ -217,12 +219,12 @@ def _records(data: bytes, log_number: int) -> Iterator[tuple[int, int, int, byte
             kind, end, payload = record
             yield kind, offset, end, payload
             offset = end
-        elif offset >= used:
+        elif offset >= nonzero_size:
             # The rest of the file is zeros: space that was never written. This is normal after a crash.
             return
         else:
             yield 0, offset, offset, b"no complete record"
-            offset = _resume(data, offset, log_number)
+            offset = _find_resume_offset(data, offset, log_number)
 
 
 def _record_at(data: bytes, offset: int, log_number: int) -> tuple[int, int, bytes] | None:
@@ -231,8 +233,8 @@ def _record_at(data: bytes, offset: int, log_number: int) -> tuple[int, int, byt
     room = min(BLOCK_BYTES - offset % BLOCK_BYTES, len(data) - offset)
     if room < _HEADER_BYTES:
         return None
-    masked, length, kind = _HEADER.unpack_from(data, offset)
-    if not _FULL <= kind <= _TYPE_MAX:
+    masked_crc, length, kind = _HEADER.unpack_from(data, offset)
+    if not _FULL_TYPE <= kind <= _TYPE_MAX:
         return None
     recyclable = kind >= _RECYCLABLE_MIN
     header_bytes = _RECYCLABLE_HEADER_BYTES if recyclable else _HEADER_BYTES
@@ -240,48 +242,51 @@ def _record_at(data: bytes, offset: int, log_number: int) -> tuple[int, int, byt
         return None
     begin = offset + header_bytes
     end = begin + length
-    rotated = (masked - 0xA282EAD8) & 0xFFFFFFFF
-    if (rotated >> 17 | rotated << 15) & 0xFFFFFFFF != crc32c(data[offset + 6 : end]):
+    rotated_crc = (masked_crc - 0xA282EAD8) & 0xFFFFFFFF
+    if (rotated_crc >> 17 | rotated_crc << 15) & 0xFFFFFFFF != crc32c(data[offset + 6 : end]):
         return None
     if recyclable:
         # A record with another log's number dates from before the file was recycled.
         if int.from_bytes(data[offset + 7 : begin], "little") != log_number & 0xFFFFFFFF:
             return None
-        kind -= _RECYCLABLE_MIN - _FULL
+        kind -= _RECYCLABLE_MIN - _FULL_TYPE
     return kind, end, data[begin:end]
 
 
-def _resume(data: bytes, offset: int, log_number: int) -> int:
+def _find_resume_offset(data: bytes, offset: int, log_number: int) -> int:
     """Returns the offset at which to continue reading a write-ahead log file after unreadable bytes: the next
     complete record in the same block, or else the start of the next block, where a record always begins."""
     block_end = min(offset - offset % BLOCK_BYTES + BLOCK_BYTES, len(data))
     for candidate in range(offset + 1, block_end - _HEADER_BYTES + 1):
-        if _FULL <= data[candidate + 6] <= _TYPE_MAX and _record_at(data, candidate, log_number) is not None:
+        if (
+            _FULL_TYPE <= data[candidate + 6] <= _TYPE_MAX
+            and _record_at(data, candidate, log_number) is not None
+        ):
             return candidate
     return block_end
 
 
-def _round_of(batch: bytes) -> RoundRow | None:
+def _read_round_row(batch: bytes) -> RoundRow | None:
     """Reads from a serialised RocksDB write batch the row that the store puts first in every batch: the
     batch's number, and the number of the last batch synced before it. Returns None if that row is missing or
     damaged."""
     try:
         if batch[_BATCH_HEADER_BYTES] != _PUT_IN_COLUMN_FAMILY:
             return None
-        _, offset = _varint(batch, _BATCH_HEADER_BYTES + 1)
-        key, offset = _sized(batch, offset)
-        row, _ = _sized(batch, offset)
+        _, offset = _read_varint(batch, _BATCH_HEADER_BYTES + 1)
+        key, offset = _read_length_prefixed(batch, offset)
+        row, _ = _read_length_prefixed(batch, offset)
         return decode_round(row) if key == ROUND_KEY else None
     except (IndexError, ValueError, StoreDamaged):
         return None
 
 
-def _sized(data: bytes, offset: int) -> tuple[bytes, int]:
-    length, offset = _varint(data, offset)
+def _read_length_prefixed(data: bytes, offset: int) -> tuple[bytes, int]:
+    length, offset = _read_varint(data, offset)
     return data[offset : offset + length], offset + length
 
 
-def _varint(data: bytes, offset: int) -> tuple[int, int]:
+def _read_varint(data: bytes, offset: int) -> tuple[int, int]:
     value = 0
     for shift in range(0, 7 * _VARINT_BYTES_MAX, 7):
         byte = data[offset]

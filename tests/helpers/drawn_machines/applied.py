@@ -7,7 +7,7 @@ from collections import defaultdict
 from contextlib import contextmanager
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.partitions.history import read_event
 from quorate.primitives.host.rows.layout import TARGET
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
@@ -64,7 +64,7 @@ class Applied:
         if name not in self.ids:
             creation = create_arguments("", name, TYPE, 0, self.kind.encode())
             found = self._send(client, CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, *creation)
-            self.ids[name] = PrimitiveId(SLOT, decode_found(found).revision)
+            self.ids[name] = PrimitiveId(SLOT, decode_catalog_entry(found).revision)
             self.group.applier.watched.add(self._target(name))
         request = [self.kind, version, method], encode_value(list(arguments))
         return read_value(self._send(client, self.ids[name], TYPE, Op.CALL, *request))

@@ -8,7 +8,7 @@ import threading
 import time
 from itertools import count
 
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.checker.record import FORMAT, VERSION
 from tests.languages.histories.programs import Failed
 
@@ -79,7 +79,7 @@ class Caller:
 
     def __init__(self, episode, program, type, is_first):
         self.episode, self.program, self.type, self.is_first = episode, program, type, is_first
-        self.kind, self.name = BY_TYPE[type].name, f"{episode.name}-{type}"
+        self.kind, self.name = KIND_BY_TYPE[type].name, f"{episode.name}-{type}"
         self.random = random.Random(f"{self.name} {is_first}")
         self.stem = self.process = f"p{program.process.pid}.{next(episode.numbers)}"
         self.old = "none"
@@ -181,7 +181,7 @@ class Caller:
                     raise
                 return {"failed": error.index}
 
-        shown = [[BY_TYPE[type].name, type, op, *args] for type, op, args in steps]
+        shown = [[KIND_BY_TYPE[type].name, type, op, *args] for type, op, args in steps]
         result = self.record("transact", [shown], call)
         self.successes += result is not FAILED and "results" in result
 

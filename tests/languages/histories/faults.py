@@ -13,7 +13,7 @@ from itertools import product
 
 import quorate.testing
 from quorate import QuorateError
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.histories.callers import GRANTS, Caller, now_us
 from tests.languages.histories.programs import TIMEOUT_S, Program, launcher
@@ -69,7 +69,7 @@ class Stage:
     def __init__(self, cluster, way, start, threads, python):
         self.cluster, self.way, self.start, self.threads, self.python = cluster, way, start, threads, python
         self.first, self.rival = start(), start()
-        self.types = [*BY_TYPE]
+        self.types = [*KIND_BY_TYPE]
         self.running = {}
 
     def play(self, episode, how, victim):

@@ -6,14 +6,14 @@ from base64 import b64encode
 from contextlib import ExitStack, contextmanager
 
 from quorate.bench.verify.checker import watches
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.router.blocking import handles_generated
 from tests.languages.histories.callers import Caller
 from tests.languages.histories.programs import Failed
 
 WATCHED = [
     type
-    for type in BY_TYPE
+    for type in KIND_BY_TYPE
     if hasattr(getattr(handles_generated, type.title().replace("_", ""), None), "watch")
 ]
 

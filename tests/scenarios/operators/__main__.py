@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from quorate.bench.harness.arguments import count, directory, option, say, seeds
-from quorate.bench.harness.program import end_by_term
+from quorate.bench.harness.program import interrupt_on_sigterm
 from tests.scenarios.operators.run import Setting, run_seed
 from tests.scenarios.operators.site import Broken
 from tests.scenarios.operators.steps import REAL, SIMULATED
@@ -36,7 +36,7 @@ def main() -> int:
         parser.error(f"--steps {unknown[0]}: expected some of {','.join(known)}")
     if given.former and not given.real:
         parser.error("--former needs --real")
-    end_by_term()
+    interrupt_on_sigterm()
     former = given.former and given.former.resolve()
     setting = Setting(given.real, given.count, steps, given.founders or 0, former)
     for number in given.seeds:

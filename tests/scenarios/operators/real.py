@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import trio
 
-from quorate.bench.harness.launcher import CODE, environment
+from quorate.bench.harness.launcher import CODE, child_environment
 from quorate.ops.nodes.host_processes import directory_of
-from quorate.shards.runtime.peers.bootstrap import groups_text
+from quorate.shards.runtime.peers.bootstrap import format_groups_option
 from tests.scenarios.operators.site import CLIENT_PORT, PEER_PORT, Broken, Host, Ran, run_here
 
 STOP_S: Final = 30.0
@@ -46,7 +46,11 @@ class RealSite:
         if "--url" in words:
             return await run_here(words)
         done = await trio.run_process(
-            [*_COMMAND, *words], check=False, capture_stdout=True, capture_stderr=True, env=environment()
+            [*_COMMAND, *words],
+            check=False,
+            capture_stdout=True,
+            capture_stderr=True,
+            env=child_environment(),
         )
         return Ran(done.returncode, done.stdout.decode(), done.stderr.decode())
 
@@ -78,7 +82,7 @@ class RealSite:
                 stdin=PIPE,
                 stdout=DEVNULL,
                 stderr=log,
-                env=environment(code),
+                env=child_environment(code),
             )
 
     def _flags(self, host: Host) -> list[str]:
@@ -97,7 +101,7 @@ class RealSite:
             "--data",
             str(self.folder / host.name),
             "--groups",
-            groups_text(host.groups),
+            format_groups_option(host.groups),
             "--listen",
             f"{address}:{CLIENT_PORT}",
             "--peer",

@@ -13,10 +13,10 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from quorate.bench.verify.streams.run import logged
-from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
+from quorate.bench.verify.streams.run import log_to_trace
+from quorate.bench.verify.streams.schedule import TrioHeap, run_deterministically
 from quorate.bench.verify.world.clock import Seed, Trace
-from quorate.ops.cli.exits import leaf
+from quorate.ops.cli.exits import pick_main_error
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 from quorate.shards.replica.system.state import GROUPS_AUTO
@@ -246,8 +246,8 @@ def run_seed(number: int, setting: Setting, folder: Path, echo: Callable[[str], 
         else:
             with (folder / "nodes.log").open("w", buffering=1) as log:
                 trace = Trace(heap, partial(print, file=log))
-                with logged(trace):
-                    run_decided(seed.stream("schedule"), heap, partial(in_simulation, trace))
+                with log_to_trace(trace):
+                    run_deterministically(seed.stream("schedule"), heap, partial(in_simulation, trace))
         for file in sorted(folder.glob("n*.log")):
             text = file.read_text(errors="replace")
             if "Traceback" in text:
@@ -255,6 +255,6 @@ def run_seed(number: int, setting: Setting, folder: Path, echo: Callable[[str], 
             if "the disk is full" in text and not setting.is_real:
                 raise Broken("a copy has filled a disk")
     except Exception as error:
-        cause = leaf(error)
+        cause = pick_main_error(error)
         cause.add_note("\n".join(story))
         raise cause from None

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import trio
 
-from quorate.bench.verify.streams.run import logged
-from quorate.bench.verify.streams.schedule import TrioHeap, run_decided
+from quorate.bench.verify.streams.run import log_to_trace
+from quorate.bench.verify.streams.schedule import TrioHeap, run_deterministically
 from quorate.bench.verify.world.clock import Seed, Trace
 from quorate.shards.replica.system.orderings import RAFT
 from tests.scenarios.operators.hosts import Hosts
@@ -43,6 +43,6 @@ def play(
 
     log: list[str] = []
     trace = Trace(heap, log.append)
-    with logged(trace):
-        run_decided(seed.stream("schedule"), heap, partial(run, trace))
+    with log_to_trace(trace):
+        run_deterministically(seed.stream("schedule"), heap, partial(run, trace))
     return log

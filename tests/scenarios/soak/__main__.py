@@ -54,16 +54,16 @@ def main() -> int:
         root = Path(__file__).resolve().parents[3]
         sys.path.sort(key=lambda entry: Path(entry).resolve() == root)
 
-    from quorate.bench.harness.program import INTERRUPTED, end_by_term
+    from quorate.bench.harness.program import EXIT_INTERRUPTED, interrupt_on_sigterm
     from tests.scenarios.soak.run import Soak
 
-    end_by_term()
+    interrupt_on_sigterm()
     folder = Path(tempfile.mkdtemp(prefix="quorate-soak-", dir=options.directory)).resolve()
     soak, code = Soak(folder, options.minutes, options.seed), 0
     try:
         soak.run()
     except KeyboardInterrupt:
-        code = INTERRUPTED
+        code = EXIT_INTERRUPTED
     soak.report()
     if soak.findings.problems:
         print(f"FAILED: the logs, data and histories are in {folder}")

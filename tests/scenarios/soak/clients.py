@@ -25,7 +25,7 @@ from celery import Celery
 import quorate.celery
 from quorate import blocking
 from quorate.bench.harness.launcher import Child
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.processes.client import CALLERS, RECORDED, Load
 from quorate.bench.verify.workloads.bank import PINNED, BankWorkload
 from quorate.ops.integrations.clients import shared_client
@@ -299,7 +299,7 @@ class Languages(_Interpreted):
 
     def play(self, number: int) -> None:
         stage, episode = self._stage, Episode(f"languages-{self.scene.seed}-{number}")
-        types = self.share([*BY_TYPE], number)
+        types = self.share([*KIND_BY_TYPE], number)
         stage.running = {}
         with ExitStack() as stack:
             stack.callback(self.judge, episode)

@@ -13,7 +13,7 @@ from random import Random
 from typing import Final
 
 from quorate import blocking
-from quorate.bench.harness.launcher import product
+from quorate.bench.harness.launcher import describe_version
 from tests.helpers.waiting import wait_until
 from tests.scenarios.soak.clients import KINDS, Rounds, Scene
 from tests.scenarios.soak.contents import contents, differences
@@ -63,7 +63,9 @@ class Soak:
         return time.monotonic() - self._began
 
     def run(self) -> None:
-        self.findings.say(f"Quorate {product()}, from {PREVIOUS}; seed {self._seed}; in {self._folder}")
+        self.findings.say(
+            f"Quorate {describe_version()}, from {PREVIOUS}; seed {self._seed}; in {self._folder}"
+        )
         with ExitStack() as stack:
             try:
                 with self.findings.noting_errors("the operator"):
@@ -201,7 +203,9 @@ class Soak:
             return ", ".join(f"{name} {count}" for name, count in sorted(counts.items())) or "none"
 
         findings = self.findings
-        print(f"\nQuorate {product()}, seed {self._seed}: {self._lasted / 60:.1f} minutes under load")
+        print(
+            f"\nQuorate {describe_version()}, seed {self._seed}: {self._lasted / 60:.1f} minutes under load"
+        )
         print(f"events: {listed(self._events)}")
         print(f"operations: {listed(self._successes())}")
         print(f"histories: {listed(findings.verdicts)}; {findings.calls} calls, {findings.unknown} unknown")

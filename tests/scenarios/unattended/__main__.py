@@ -42,10 +42,10 @@ def main() -> int:
         root = Path(__file__).resolve().parents[3]
         sys.path.sort(key=lambda entry: Path(entry).resolve() == root)
 
-    from quorate.bench.harness.program import end_by_term
+    from quorate.bench.harness.program import interrupt_on_sigterm
     from tests.scenarios.unattended.scenario import Scenario
 
-    end_by_term()
+    interrupt_on_sigterm()
     folder = Path(tempfile.mkdtemp(prefix="quorate-unattended-"))
     scenario = Scenario(folder, options.ordering, wait_s=options.wait, calm_s=options.calm)
     trio.run(scenario.run)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import trio
 
 import quorate
-from quorate.bench.harness.launcher import product
+from quorate.bench.harness.launcher import describe_version
 from quorate.bench.verify.processes.client import CALLERS, RECORDED, Load
 from quorate.router.client.admin import retry_refused
 from quorate.shards.engine.balancing.absences import COPY_AFTER_S
@@ -122,7 +122,7 @@ class Scenario:
 
     async def run(self) -> None:
         findings, site = self.findings, self._site
-        findings.say(f"Quorate {product()}, in {site.folder}")
+        findings.say(f"Quorate {describe_version()}, in {site.folder}")
         try:
             with findings.noting_errors("the scenario"):
                 await self._run()

@@ -97,7 +97,7 @@ async def test_a_slot_that_moves_while_the_cursors_open_is_saved(tmp_path, accou
 
 @pytest.mark.long("scenarios")
 async def test_a_cut_outlives_the_leaders_and_replicas_of_its_groups(tmp_path, monkeypatch):
-    monkeypatch.setattr(cuts, "KEEP_S", 0.0)
+    monkeypatch.setattr(cuts, "KEEPALIVE_S", 0.0)
     async with banking(tmp_path, NAMES) as bank:
 
         async def change():

@@ -21,7 +21,7 @@ from structlog.testing import capture_logs
 from quorate.ops.backups import restoring
 from quorate.ops.backups.plan import Plan, parse_plan
 from quorate.ops.backups.retention import backups_in
-from quorate.ops.backups.schedule import LOOK_S, RETRY_S, Schedule, is_due
+from quorate.ops.backups.schedule import POLL_S, RETRY_S, Schedule, is_due
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
@@ -207,7 +207,7 @@ def test_a_backup_that_the_leader_does_not_begin_is_noted_as_failed(
     async def main() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(Schedule(PLAN, "n2", "127.0.0.1:1", node).run)
-            await trio.sleep(RETRY_S - LOOK_S)
+            await trio.sleep(RETRY_S - POLL_S)
             assert not node.ended.is_set(), "the leader has time to begin"
             await trio.sleep(RETRY_S)
             nursery.cancel_scope.cancel()

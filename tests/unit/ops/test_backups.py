@@ -23,14 +23,14 @@ from quorate.ops.backups.archive import (
     Kind,
     chunk_path,
 )
-from quorate.ops.backups.retention import backups_in, next_backup, remove_old
+from quorate.ops.backups.retention import backups_in, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
 from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.engine.snapshots.backups import StateHead, encode_state_end, encode_state_head
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory
 from quorate.testing import Node
 from tests.helpers.replicas import NAMES, configs, members
@@ -120,7 +120,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
 
     new = configs(tmp_path / "new", "n1", groups=16)
     data = Path(new["n1"].data)
-    _, restored = restoring.restore(backup, data, "n1", Wishes(groups=5), lock_wait_s=0)
+    _, restored = restoring.restore(backup, data, "n1", RestoreOptions(groups=5), lock_wait_s=0)
     assert restored.sessions > 0
     async with members(new) as replicas, replicas["n1"].client() as client:
         with guard_each_wait(2 * GUARD_S):
@@ -139,10 +139,10 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
             assert [entry.key async for entry in client.etcd().range(revision=latest)] == [b"key"]
             assert await client.etcd("etcd after the backup").put("key", "") > known
             assert set((await client.shard_map()).groups) - {0} == {1, 2, 3, 4, 5}
-    assert restoring.newest(directory) == during_moves
+    assert restoring.find_newest(directory) == during_moves
 
     new = configs(tmp_path / "newer", "n7")
-    restoring.restore(during_moves, Path(new["n7"].data), "n7", Wishes(), lock_wait_s=0)
+    restoring.restore(during_moves, Path(new["n7"].data), "n7", RestoreOptions(), lock_wait_s=0)
     async with members(new) as replicas, replicas["n7"].client() as client:
         with guard_each_wait(2 * GUARD_S):
             assert [await client.counter(name).get() for name in COUNTERS] == list(range(len(COUNTERS)))
@@ -168,12 +168,12 @@ async def test_a_backup_restores_though_a_group_was_removed_while_it_was_saved(t
                     await administer(client, "group-remove", -1, 1)
                     await until_slots_rest(client)
 
-            await saving.Saving(client, add, lambda _: None).run()
+            await saving.BackupJob(client, add, lambda _: None).run()
             writer.end()
     assert kinds.count(Kind.GROUP) > kinds.count(Kind.GROUP_END), "the removal has cut off a group"
 
     new = configs(tmp_path / "new", "n1")
-    summary, _ = restoring.restore(backup, Path(new["n1"].data), "n1", Wishes(), lock_wait_s=0)
+    summary, _ = restoring.restore(backup, Path(new["n1"].data), "n1", RestoreOptions(), lock_wait_s=0)
     assert summary.groups == 2
     async with members(new) as replicas, replicas["n1"].client() as client:
         with guard_each_wait(2 * GUARD_S):
@@ -310,7 +310,7 @@ def test_a_directory_that_cannot_be_read_is_not_called_empty(tmp_path: Path) -> 
         os.seteuid(65534)
     try:
         with pytest.raises(Failure, match=r"cannot read .*: permission denied; run this as"):
-            restoring.newest(folder)
+            restoring.find_newest(folder)
     finally:
         if user == 0:
             os.seteuid(0)
@@ -320,12 +320,12 @@ def test_a_failed_restore_leaves_the_directory_as_it_was(backup: Path, tmp_path:
     backup.write_bytes(backup.read_bytes()[:-1])
     data = tmp_path / "data"
     with pytest.raises(BackupDamaged):
-        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
+        restoring.restore(backup, data, "n1", RestoreOptions(), lock_wait_s=0)
     assert not data.exists()
     data.mkdir()
     (data / "rocks").mkdir()
     with pytest.raises(Failure, match="has a store already"):
-        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
+        restoring.restore(backup, data, "n1", RestoreOptions(), lock_wait_s=0)
     assert (data / "rocks").exists()
 
 
@@ -338,18 +338,18 @@ def test_what_a_killed_restore_has_left_serves_no_node_and_is_replaced(backup: P
     with pytest.raises(DirectoryRefused, match="run `quorate snapshot restore` again"):
         StoreDirectory.open(data, "n1")
     with pytest.raises(Failure, match="lacks 16384 of 16384 slots"):  # So it began anew.
-        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
+        restoring.restore(backup, data, "n1", RestoreOptions(), lock_wait_s=0)
     assert os.listdir(data) == []
 
 
 def test_backups_share_what_has_not_changed_and_outlive_older_ones(tmp_path: Path) -> None:
-    paths = [next_backup(tmp_path, number) for number in range(3)]
+    paths = [next_backup_path(tmp_path, number) for number in range(3)]
     for number, path in enumerate(paths):
         write_backup(path, tmp_path / CHUNKS, value=b"old" if number < 2 else b"new")
     chunks = set(tmp_path.glob(f"{CHUNKS}/*/*"))
     assert len(chunks) == 2
     remove_old(tmp_path, 1)
-    assert restoring.newest(tmp_path) == paths[2]
+    assert restoring.find_newest(tmp_path) == paths[2]
     assert backups_in(tmp_path) == paths[2:]
     assert restoring.verify(paths[2]).entries == 4
     (left,) = tmp_path.glob(f"{CHUNKS}/*/*")
@@ -380,7 +380,7 @@ def test_a_finished_backup_keeps_its_chunks_through_a_power_failure(
     for value in (b"old", b"new"):  # Of the first one all chunks are there, though perhaps not on the disk.
         durable.clear()
         write_backup(tmp_path / "whole", chunks, value=value)
-        for digest in BackupReader(tmp_path / "whole").shared():
+        for digest in BackupReader(tmp_path / "whole").chunk_digests():
             folder = chunk_path(chunks, digest).parent
             assert digest.hex() in durable[folder]
             assert folder.name in durable[chunks]
@@ -403,14 +403,14 @@ def chunks_of(rows: dict[bytes, bytes]) -> set[tuple[bytes, ...]]:
     for key in sorted(rows):
         chunk.append(key)
         size += len(rows[key])
-        if saving.is_last(key, len(rows[key]), size):
+        if saving.is_chunk_boundary(key, len(rows[key]), size):
             found.add(tuple(chunk))
             chunk, size = [], 0
     return {*found, tuple(chunk)}
 
 
 def save_at(directory: Path, now_s: float, keep: int, cluster: bytes = b"63") -> Path:
-    path = next_backup(directory, now_s)
+    path = next_backup_path(directory, now_s)
     write_backup(path, directory / CHUNKS, value=path.name.encode(), cluster=cluster)
     remove_old(directory, keep, path)
     return path
@@ -420,7 +420,7 @@ def test_the_last_backups_stay_whatever_the_clock_says(tmp_path: Path) -> None:
     saved = []
     for now_s in (1.8e9, 4e9 + 0.9995, 1.8e9 + 1, 0.0, 0.0):
         saved.append(save_at(tmp_path, now_s, keep=2))
-        assert (backups_in(tmp_path), restoring.newest(tmp_path)) == (saved[-2:], saved[-1])
+        assert (backups_in(tmp_path), restoring.find_newest(tmp_path)) == (saved[-2:], saved[-1])
 
 
 def test_backups_of_other_clusters_and_files_of_operators_stay(tmp_path: Path) -> None:
@@ -438,14 +438,14 @@ def test_a_renamed_backup_stays_whole_and_counts_by_its_own_time(tmp_path: Path,
     kept = save_at(tmp_path, 1.0, keep=1).rename(tmp_path / name)
     last = [save_at(tmp_path, now_s, keep=1) for now_s in (2.0, 3.0)][-1]
     assert restoring.verify(kept).entries == 4
-    assert restoring.newest(tmp_path) == last
+    assert restoring.find_newest(tmp_path) == last
     write_backup(kept, time=2.5)
-    assert restoring.newest(tmp_path) == kept
+    assert restoring.find_newest(tmp_path) == kept
 
 
 def test_backups_of_another_cluster_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     former, last = save_at(tmp_path, 1.0, keep=1, cluster=b"64"), save_at(tmp_path, 2.0, keep=1)
-    assert restoring.newest(tmp_path) == last
+    assert restoring.find_newest(tmp_path) == last
     assert f"another cluster, {'64' * 16}, is {former}" in capsys.readouterr().err
 
 
@@ -485,5 +485,5 @@ def test_a_restore_refuses_a_directory_with_data_of_a_further_process(
     (data / "+2").mkdir()
     (data / "+2" / left).touch()
     with pytest.raises(Failure, match="may have the last copy"):
-        restoring.restore(backup, data, "n1", Wishes(), lock_wait_s=0)
+        restoring.restore(backup, data, "n1", RestoreOptions(), lock_wait_s=0)
     assert (data / "store").exists()

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.ops.cli.app import Program, build
-from quorate.ops.cli.completing import Offer, offer, quoted, read_line
+from quorate.ops.cli.completing import Offer, offer, quote_for_bash, read_line
 
 
 @pytest.fixture(scope="module")
@@ -98,14 +98,14 @@ def test_what_it_types_into_bash_is_read_as_it_was(names: list[str], quote: str)
     for name in names:
         if not name.isprintable():
             continue
-        line = f"quorate map get {quote}{quoted(name, quote)}"
+        line = f"quorate map get {quote}{quote_for_bash(name, quote)}"
         assert read_line(line).words[-1] == name
         assert shlex.split(f"{line}{quote} end")[3:] == [*([name] if name or quote else []), "end"]
 
 
 def test_bash_reads_every_character_as_it_was() -> None:
     name = "".join(chr(number) for number in range(32, 127)) + "é €"
-    words = [f"{quote}{quoted(name, quote)}{quote}" for quote in ("", "'", '"')]
+    words = [f"{quote}{quote_for_bash(name, quote)}{quote}" for quote in ("", "'", '"')]
     done = subprocess.run(
         ["bash", "-c", f"printf '%s\\n' {' '.join(words)}"], capture_output=True, check=True
     )
@@ -115,4 +115,4 @@ def test_bash_reads_every_character_as_it_was() -> None:
 def test_a_word_goes_on_after_a_backslash(program: Program) -> None:
     line = read_line("quorate map get my\\")
     assert (line.words[-1], line.state) == ("my", "\\")
-    assert quoted(" name", line.state) == " name"
+    assert quote_for_bash(" name", line.state) == " name"

@@ -16,7 +16,7 @@ import pytest
 
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
-from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.options import merge
 from quorate.shards.runtime.process.config import NodeConfig
@@ -36,7 +36,7 @@ def started(words: list[str]) -> NodeConfig:
     if config is not None:
         assert str(config) == "/etc/quorate.toml"
         config = read_file(FOLDER / "compose.toml")
-    return settings(merge(named["options"], config)).node
+    return build_settings(merge(named["options"], config)).node
 
 
 def test_the_image_runs_a_node_as_its_own_user() -> None:

@@ -20,7 +20,7 @@ from quorate import __version__
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, replicas_of
-from quorate.ops.kubernetes.on_database import misfit
+from quorate.ops.kubernetes.on_database import find_inapplicable_field
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.host_processes import Plan
 from quorate.ops.nodes.options import Options
@@ -132,7 +132,7 @@ def made(values: Object) -> list[Object]:
         return list(found.all(replicas_of(values)))
     metadata = {"name": "shop", "namespace": "prod", "uid": "2"}
     resource = {"apiVersion": VERSION, "kind": "Backup", "metadata": metadata, "spec": backup}
-    return [*found.all(replicas_of(values)), *found.backup(resource)]
+    return [*found.all(replicas_of(values)), *found.backup_objects(resource)]
 
 
 # --- Without helm -------------------------------------------------------------------------------------------
@@ -225,9 +225,9 @@ def test_scaling_a_cluster_on_a_database_changes_only_the_count() -> None:
 
 @pytest.mark.parametrize("name", MISFITS)
 def test_the_definition_and_the_controller_refuse_what_does_not_apply_to_a_database(name: str) -> None:
-    reason = misfit({**ON_DATABASE, **MISFITS[name]})
+    reason = find_inapplicable_field({**ON_DATABASE, **MISFITS[name]})
     assert reason.startswith(f"{name} does not apply")
-    assert not misfit({**SECURED, **MISFITS[name]})
+    assert not find_inapplicable_field({**SECURED, **MISFITS[name]})
     definition = yaml.safe_load((CHARTS / "quorate-controller" / "crds" / "clusters.yaml").read_text())
     spec = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
     rules = {one["message"]: one["rule"] for one in spec["x-kubernetes-validations"]}
@@ -444,7 +444,10 @@ def test_the_binding_job_runs_only_if_asked(bind: Object, jobs: int) -> None:
         ({**SECURED, "replicas": 5, "settings": {"replicas": 5}}, "initial members, here 3"),
         ({**SECURED, "settings": {"group": 5}}, "group"),
         ({**SECURED, "storage": {"size": "lots"}}, "size"),
-        *(({**ON_DATABASE, **more}, misfit({**ON_DATABASE, **more})) for more in MISFITS.values()),
+        *(
+            ({**ON_DATABASE, **more}, find_inapplicable_field({**ON_DATABASE, **more}))
+            for more in MISFITS.values()
+        ),
         ({**SECURED, "database": {"schema": "shop"}}, "database.schema needs database.secretName"),
         ({**SECURED, "database": {"url": "postgresql://db/app"}}, "url"),
         ({**SECURED, "database": {"secretName": "x", "schema": "pg_shop"}}, "reserves names"),

@@ -11,7 +11,7 @@ import pytest
 from quorate.ops.cli.app import build, run
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.program import App, Command
-from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.options import Options
 from quorate.primitives.handles.ranges import Bounds
 from quorate.router.addresses import parse_url
@@ -100,7 +100,7 @@ def test_a_program_cannot_remove_everything_by_an_empty_value(
     start: str | bytes | None, prefix: str | bytes | None
 ) -> None:
     with pytest.raises(ValueError, match=r"is empty, which means all texts; clear\(\) removes everything"):
-        Bounds.to_remove(start, None, prefix)
+        Bounds.for_removal(start, None, prefix)
 
 
 def test_a_client_does_not_trust_every_authority_because_of_an_empty_name() -> None:
@@ -114,4 +114,4 @@ def test_a_client_does_not_trust_every_authority_because_of_an_empty_name() -> N
 def test_a_node_does_not_leave_out_tls_because_of_empty_names(empty: tuple[str, ...]) -> None:
     options = Options(name="n1", data="data", listen="127.0.0.1:7400", **dict.fromkeys(empty, ""))
     with pytest.raises(Failure, match=r"--tls-ca.* without a file: name it, or leave all three out"):
-        settings(options)
+        build_settings(options)

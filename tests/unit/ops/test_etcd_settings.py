@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.nodes.config import settings
-from quorate.ops.nodes.dev import DevOptions, command, joining, layout
+from quorate.ops.nodes.config import build_settings
+from quorate.ops.nodes.dev import DevOptions, command, join_arguments, list_nodes
 from quorate.ops.nodes.host_processes import settings_of
 from quorate.ops.nodes.options import Options
-from quorate.ops.nodes.replica import ReplicaConfig, checked_config
+from quorate.ops.nodes.replica import ReplicaConfig, load_config
 from quorate.shards.runtime.process.config import EtcdSettings
 
 
 def _of_program(**given: Any) -> EtcdSettings:
-    return checked_config(ReplicaConfig(name="n1", data="d", listen="127.0.0.1:1", **given))[0].etcd_settings
+    return load_config(ReplicaConfig(name="n1", data="d", listen="127.0.0.1:1", **given))[0].etcd_settings
 
 
 def test_defaults_are_those_of_etcd_but_for_tls() -> None:
@@ -37,7 +37,7 @@ def test_a_file_sets_them(tmp_path: Path, version: str) -> None:
         'name = "n1"\ndata = "d"\nlisten = "127.0.0.1:1"\netcd-max-txn-ops = 500\n'
         f'etcd-progress-interval = 5\netcd-tls-min-version = {version}\netcd-compact-after = "2h"\n'
     )
-    assert checked_config(file)[0].etcd_settings == EtcdSettings(500, 5.0, "1.2", 7200.0, None)
+    assert load_config(file)[0].etcd_settings == EtcdSettings(500, 5.0, "1.2", 7200.0, None)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_a_mistake_names_the_flag(given: dict[str, Any], said: str) -> None:
 
 
 def test_each_process_of_a_host_advertises_the_next_port() -> None:
-    first = settings(
+    first = build_settings(
         Options(
             name="n1",
             data="d",
@@ -78,6 +78,6 @@ def test_each_process_of_a_host_advertises_the_next_port() -> None:
 
 def test_dev_gives_them_to_every_node(tmp_path: Path) -> None:
     options = DevOptions(nodes=2, etcd=2379, etcd_max_txn_ops=500, etcd_compact_after="1h")
-    nodes = layout(options, tmp_path)
-    for words in (*(command(node, options) for node in nodes), joining(options, tmp_path, nodes)):
+    nodes = list_nodes(options, tmp_path)
+    for words in (*(command(node, options) for node in nodes), join_arguments(options, tmp_path, nodes)):
         assert "--etcd-max-txn-ops 500 --etcd-compact-after 1h" in " ".join(words)

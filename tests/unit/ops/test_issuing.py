@@ -16,7 +16,7 @@ from cryptography import x509
 from quorate.ops.cli import app
 from quorate.ops.cli.exits import Failure, UsageError
 from quorate.ops.nodes import issuing
-from quorate.ops.nodes.hosts import host_of
+from quorate.ops.nodes.hosts import parse_host
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
 
 
@@ -76,7 +76,7 @@ def test_no_certificate_is_made_for_what_is_no_host(tmp_path: Path, given: str) 
 
 def test_only_a_certificate_names_many_hosts_at_once() -> None:
     with pytest.raises(UsageError, match="expected a host name"):
-        host_of("*.shop.svc")
+        parse_host("*.shop.svc")
 
 
 def test_no_certificate_outlives_its_ca(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

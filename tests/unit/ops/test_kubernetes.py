@@ -30,14 +30,14 @@ from quorate.ops.cli.exits import Failure, UsageError
 from quorate.ops.commands.cluster import kubernetes
 from quorate.ops.kubernetes import leading, leaving
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
-from quorate.ops.kubernetes.clusters import Clusters
+from quorate.ops.kubernetes.clusters import ClusterReconciler
 from quorate.ops.kubernetes.leading import Lease
-from quorate.ops.kubernetes.leaving import leave, leaves_for_good
+from quorate.ops.kubernetes.leaving import is_scaled_away, leave
 from quorate.ops.kubernetes.objects import EVICTION_POLICY, VERSION
-from quorate.ops.kubernetes.pods import Place
-from quorate.ops.kubernetes.scaling import Seen, Step, next_step
-from quorate.ops.kubernetes.starting import Start, Volume, read_volume
-from quorate.ops.kubernetes.watching import Watched
+from quorate.ops.kubernetes.pods import PodIdentity
+from quorate.ops.kubernetes.scaling import ObservedState, Step, next_step
+from quorate.ops.kubernetes.starting import NodeStartup, Volume, read_volume
+from quorate.ops.kubernetes.watching import Informer
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.ops.nodes.options import Options
 from quorate.router.tls.certificates import Tls
@@ -145,7 +145,7 @@ async def test_a_busy_server_is_asked_again_when_it_says(api: FakeKubernetes, st
 async def test_a_server_that_stays_busy_is_given_up(
     api: FakeKubernetes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.ops.kubernetes.api.REQUEST_S", 0.5)
+    monkeypatch.setattr("quorate.ops.kubernetes.api.REQUEST_TIMEOUT_S", 0.5)
 
     def refuse(method: str, path: str) -> None:
         raise Refused(429, "TooManyRequests", "too many requests", retry_s=3600)
@@ -238,7 +238,7 @@ async def test_a_watch_misses_nothing_while_streams_end_and_versions_are_forgott
 ) -> None:
     config_map(api, "old", "1")
     seen: list[str] = []
-    watched = Watched(Api(api.url), MAPS, lambda item: seen.append(item["metadata"]["name"]))
+    watched = Informer(Api(api.url), MAPS, lambda item: seen.append(item["metadata"]["name"]))
 
     def value(name: str) -> str | None:
         return watched.objects.get(("default", name), {}).get("data", {}).get("value")
@@ -284,7 +284,7 @@ async def test_a_watch_goes_on_after_the_server_has_refused_it(
 
     api.before = refuse
     config_map(api, "one", "1")
-    watched = Watched(Api(api.url), MAPS, lambda item: None)
+    watched = Informer(Api(api.url), MAPS, lambda item: None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watched.run)
         await until(lambda: ("default", "one") in watched.objects)
@@ -317,7 +317,7 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
         return [after - before for before, after in pairwise(begun)]
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(Watched(Ending("http://127.0.0.1:1"), MAPS, lambda item: None).run)
+        nursery.start_soon(Informer(Ending("http://127.0.0.1:1"), MAPS, lambda item: None).run)
         await trio.sleep(100)
         assert pauses() == pytest.approx([1, 2, 4, 8, 16, 30, 30])
         assert len(lists) == (1 if status is None else len(begun))
@@ -406,12 +406,12 @@ async def test_a_lease_that_nobody_has_held_can_be_taken(api: FakeKubernetes) ->
 
 
 def test_a_pod_knows_its_place() -> None:
-    place = Place("my-set-12", "{pod}.nodes")
+    place = PodIdentity("my-set-12", "{pod}.nodes")
     assert (place.stateful_set, place.ordinal, place.host(3)) == ("my-set", 12, "my-set-3.nodes")
-    assert Place("q-1", "x{ordinal}").others(3) == [0, 2]
+    assert PodIdentity("q-1", "x{ordinal}").other_ordinals(3) == [0, 2]
     for pod, hosts in (("web", "{pod}"), ("web-01", "{pod}"), ("web-1", "host")):
         with pytest.raises(UsageError, match="expected"):
-            Place(pod, hosts)
+            PodIdentity(pod, hosts)
 
 
 @pytest.mark.parametrize(
@@ -421,13 +421,13 @@ def test_a_pod_knows_its_place() -> None:
 def test_only_a_pod_that_is_not_wanted_any_more_leaves(
     replicas: int, metadata: dict[str, str], leaves: bool
 ) -> None:
-    assert leaves_for_good({"metadata": metadata, "spec": {"replicas": replicas}}, 3) is leaves
-    assert not leaves_for_good(None, 3)
+    assert is_scaled_away({"metadata": metadata, "spec": {"replicas": replicas}}, 3) is leaves
+    assert not is_scaled_away(None, 3)
 
 
 def seen(
     replicas: int, *, pods: int | None = None, nodes: int | None = None, down: int = -1, **more: Any
-) -> Seen:
+) -> ObservedState:
     cluster = {
         "nodes": [{"name": f"q-{at}", "connected": at != down} for at in range(nodes or replicas)],
         "paused": False,
@@ -436,7 +436,7 @@ def seen(
         **more,
     }
     running = replicas if pods is None else pods
-    return Seen("q", replicas, running, running - (0 <= down < running), cluster)
+    return ObservedState("q", replicas, running, running - (0 <= down < running), cluster)
 
 
 @pytest.mark.parametrize(
@@ -455,11 +455,11 @@ def seen(
         (seen(4, pods=5, nodes=5), 4, Step(4, "q-4 hands its data to other nodes; see its log")),
         (seen(4, nodes=5, down=4), 3, Step(4, "q-4 is still leaving the cluster", "q-4")),
         (seen(3, nodes=4, down=3), 3, Step(3, "q-3 is still leaving the cluster", "q-3")),
-        (Seen("q", 3, 3, 3, None), 4, Step(3, "no node answers")),
+        (ObservedState("q", 3, 3, 3, None), 4, Step(3, "no node answers")),
     ],
 )
 def test_a_cluster_changes_by_one_pod_and_only_while_it_is_healthy(
-    cluster: Seen, wanted: int, step: Step
+    cluster: ObservedState, wanted: int, step: Step
 ) -> None:
     assert next_step(cluster, wanted) == step
 
@@ -470,20 +470,20 @@ def test_a_cluster_changes_by_one_pod_and_only_while_it_is_healthy(
         seen(4, pods=5, nodes=5, paused=True),
         seen(4, pods=5, nodes=5, down=1),
         seen(4, nodes=5, down=4, paused=True),
-        Seen("q", 4, 5, 2, None),
+        ObservedState("q", 4, 5, 2, None),
     ],
     ids=["paused", "another pod is down", "killed after stopSeconds", "no answer"],
 )
-def test_a_scale_down_is_undone_even_while_the_cluster_is_unhealthy(cluster: Seen) -> None:
+def test_a_scale_down_is_undone_even_while_the_cluster_is_unhealthy(cluster: ObservedState) -> None:
     assert next_step(cluster, 5) == next_step(cluster, 7) == Step(5)
 
 
 async def test_a_pod_stays_in_the_cluster_when_it_may_not_ask(
     api: FakeKubernetes, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(leaving, "FORBIDDEN_S", 0)
+    monkeypatch.setattr(leaving, "FORBIDDEN_RETRY_S", 0)
     api.rules = []
-    await leave(Api(api.url), "default", Place("q-3", "{pod}"), 7400, None)
+    await leave(Api(api.url), "default", PodIdentity("q-3", "{pod}"), 7400, None)
     assert "stays in the cluster: cannot get statefulsets" in capsys.readouterr().err
 
 
@@ -504,7 +504,7 @@ async def test_a_pod_asks_again_while_the_api_server_starts(
     api.before = refuse
     path = path_of("apps/v1", "statefulsets", "default", "q")
     api.put(path, {"metadata": {}, "spec": {"replicas": 4}})
-    await leave(Api(api.url), "default", Place("q-3", "{pod}"), 7400, None)
+    await leave(Api(api.url), "default", PodIdentity("q-3", "{pod}"), 7400, None)
     assert not refusals
     assert api.requests == 4 * [("GET", path)]
 
@@ -515,7 +515,7 @@ async def test_the_only_node_does_not_found_a_second_cluster_when_its_volume_is_
     api.put(path_of("apps/v1", "statefulsets", "default", "q"), {"metadata": {}, "spec": {"replicas": 1}})
     config_map(api, "q-founding", "")
     options = Options(data=str(tmp_path / "q"), listen="0.0.0.0:7400", peer="0.0.0.0:7500")
-    start = Start(Api(api.url), "default", Place("q-0", "{pod}"), options, 1)
+    start = NodeStartup(Api(api.url), "default", PodIdentity("q-0", "{pod}"), options, 1)
     assert (await start.options(None))["cluster"] == {"q-0": "q-0:7500"}
     await start.record()
     with pytest.raises(Failure, match="delete the config map q-founding to begin anew"):
@@ -538,7 +538,7 @@ async def test_the_only_node_does_not_found_a_second_cluster_when_its_volume_is_
 async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
     api: FakeKubernetes, tmp_path: Path, event: str, refusal: str
 ) -> None:
-    client, place = Api(api.url), Place("q-0", "127.0.{ordinal}.1")
+    client, place = Api(api.url), PodIdentity("q-0", "127.0.{ordinal}.1")
     # Any open port looks like a running node, so the test uses the API server's.
     port = api.url.rpartition(":")[2] if "original" in event else free_port(1)
     options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer=f"127.0.0.1:{port}")
@@ -552,7 +552,7 @@ async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
     await recreate(claim, restored)
     await recreate(record, {})
     write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}})
-    original = Start(client, "default", place, options, 3)
+    original = NodeStartup(client, "default", place, options, 3)
     await original.record()
     assert "Prune=false" in str(api.get(claim))
 
@@ -560,7 +560,7 @@ async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
         await original.volume.record_stop()
     namespace = "default"
     if "other namespace" in event:
-        namespace, place = "drill", Place("q-0", "{pod}.drill")
+        namespace, place = "drill", PodIdentity("q-0", "{pod}.drill")
     claim, record = claim.replace("default", namespace), record.replace("default", namespace)
     if event != "restart":
         await recreate(claim, {} if event == "claim rebound" else restored)
@@ -568,7 +568,7 @@ async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
         await recreate(record, restored)
     if event == "rights missing":
         api.rules = []
-    start = Start(client, namespace, place, options, 3)
+    start = NodeStartup(client, namespace, place, options, 3)
     if refusal:
         with pytest.raises(Failure, match=refusal) as raised:
             await start.options(None)
@@ -590,7 +590,7 @@ async def test_a_new_node_waits_for_a_busy_api_server(
 
     api.before = refuse
     options = Options(data=str(tmp_path / "q"), listen="0.0.0.0:7400", peer="0.0.0.0:7500")
-    start = Start(Api(api.url), "default", Place("q-0", "{pod}"), options, 3)
+    start = NodeStartup(Api(api.url), "default", PodIdentity("q-0", "{pod}"), options, 3)
     assert set((await start.options(None))["cluster"]) == {"q-0", "q-1", "q-2"}
 
 
@@ -611,17 +611,17 @@ async def test_a_pod_is_healthy_while_it_restores_a_backup(
     config_map(api, "q-founding", "")
     begun, done = threading.Event(), threading.Event()
 
-    def restore(start: Start, backup: Path) -> None:
+    def restore(start: NodeStartup, backup: Path) -> None:
         begun.set()
         assert done.wait(GUARD_S)
 
-    monkeypatch.setattr(Start, "_restore", restore)
+    monkeypatch.setattr(NodeStartup, "_restore", restore)
     with refusing() as address:
         port = int(address.rpartition(":")[2])
     options = Options(
         data=str(tmp_path / "q"), listen="0.0.0.0:7400", peer="0.0.0.0:7500", health=f"0.0.0.0:{port}"
     )
-    start = Start(Api(api.url), "default", Place("q-0", "{pod}"), options, 1)
+    start = NodeStartup(Api(api.url), "default", PodIdentity("q-0", "{pod}"), options, 1)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(start.options, tmp_path)
         await trio.to_thread.run_sync(begun.wait)
@@ -686,11 +686,11 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
 def test_a_pod_listens_where_others_reach_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ipv4: str | None, ipv6: str, listen: str
 ) -> None:
-    monkeypatch.setattr(kubernetes, "own_address", lambda *, ipv6: six if ipv6 else ipv4)
+    monkeypatch.setattr(kubernetes, "find_own_address", lambda *, ipv6: six if ipv6 else ipv4)
     six = ipv6
     lines = 'listen = "0.0.0.0:7400"', 'peer = "0.0.0.0:7500"', 'admin = "127.0.0.1:7600"'
     (tmp_path / "q.toml").write_text("\n".join(lines))
-    options = kubernetes._read(tmp_path / "q.toml", tmp_path, "")
+    options = kubernetes._read_node_options(tmp_path / "q.toml", tmp_path, "")
     assert (options.listen, options.admin) == (listen, "127.0.0.1:7600")
 
 
@@ -701,9 +701,9 @@ def test_a_damaged_volume_is_reported_with_the_remedy(tmp_path: Path) -> None:
         read_volume(tmp_path)
 
 
-def start_at(api: FakeKubernetes, data: Path) -> Start:
+def start_at(api: FakeKubernetes, data: Path) -> NodeStartup:
     options = Options(data=str(data), listen="127.0.0.1:7400", peer="127.0.0.1:7500")
-    return Start(Api(api.url), "default", Place("q-0", "{pod}"), options, 1)
+    return NodeStartup(Api(api.url), "default", PodIdentity("q-0", "{pod}"), options, 1)
 
 
 @pytest.mark.parametrize("left", ["store", "rocks", "admission"])
@@ -748,7 +748,7 @@ async def test_a_disruption_budget_has_an_eviction_policy_where_kubernetes_knows
     server: Any = Server()
     metadata = {"name": "shop", "namespace": "prod", "uid": "1"}
     cluster = {"apiVersion": VERSION, "kind": "Cluster", "metadata": metadata, "spec": {}}
-    await Clusters(server, "prod", "quorate", Tls(), lambda _: [])._apply(cluster, 3)
+    await ClusterReconciler(server, "prod", "quorate", Tls(), lambda _: [])._apply(cluster, 3)
     assert budgets == ["AlwaysAllow" if is_known else None]
 
 
@@ -756,5 +756,5 @@ async def test_a_member_with_a_restore_in_its_values_starts_without_the_api_serv
     write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}})
     options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer="127.0.0.1:7500")
     with refusing() as address:
-        start = Start(Api(f"http://{address}"), "default", Place("q-0", "{pod}"), options, 1)
+        start = NodeStartup(Api(f"http://{address}"), "default", PodIdentity("q-0", "{pod}"), options, 1)
         assert (await start.options(tmp_path))["name"] == "q-0"

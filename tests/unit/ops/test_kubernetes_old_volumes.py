@@ -9,9 +9,9 @@ import trio
 
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.lineage import may_serve, read_lineage
-from quorate.ops.kubernetes.pods import Place
+from quorate.ops.kubernetes.pods import PodIdentity
 from quorate.ops.kubernetes.restored import choose_backup, forget_backup, is_restored
-from quorate.ops.kubernetes.starting import Start, read_volume
+from quorate.ops.kubernetes.starting import NodeStartup, read_volume
 from quorate.ops.nodes.options import Options
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
 from quorate.shards.storage.store.small_file import write_small_file
@@ -68,5 +68,7 @@ async def test_a_serving_pod_refills_an_emptied_config_map(tmp_path: Path, autoj
     write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}, "cluster": bytes(16).hex()})
     options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer="127.0.0.1:7500")
     with trio.CancelScope() as scope:
-        await Start(Forgetful(), "prod", Place("q-0", "{pod}"), options, 1).until_superseded()
+        await NodeStartup(
+            Forgetful(), "prod", PodIdentity("q-0", "{pod}"), options, 1
+        ).wait_until_superseded()
     assert written == [{**read_lineage(tmp_path), "founded": "true"}] * 2

@@ -17,13 +17,13 @@ import trio
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes import cluster_client, leaving
 from quorate.ops.kubernetes.api import Object, Unreachable
-from quorate.ops.kubernetes.first_process import notices_in_pod_log
-from quorate.ops.kubernetes.leaving import leave, stay, waits_for
-from quorate.ops.kubernetes.pods import Place
+from quorate.ops.kubernetes.first_process import redirect_notices_to_pod_log
+from quorate.ops.kubernetes.leaving import cancel_removal, explain_pending_removal, leave
+from quorate.ops.kubernetes.pods import PodIdentity
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S
 
-PLACE = Place("q-1", "{pod}")
+PLACE = PodIdentity("q-1", "{pod}")
 HOUR_S = 3600
 
 # --- Process 1 ----------------------------------------------------------------------------------------------
@@ -89,7 +89,7 @@ def test_a_hook_writes_only_to_the_log_of_a_node(
     log = tmp_path / "fd" / "2"
     log.parent.mkdir()
     log.touch()
-    with notices_in_pod_log(tmp_path):
+    with redirect_notices_to_pod_log(tmp_path):
         notice("waiting")
     said = "quorate: waiting\n"
     assert (log.read_text(), capsys.readouterr().err) == ((said, "") if is_node else ("", said))
@@ -133,7 +133,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> Any:
     async def reached(*_: object) -> AsyncIterator[World]:
         yield world
 
-    monkeypatch.setattr(cluster_client, "reached", reached)
+    monkeypatch.setattr(cluster_client, "connect_to_cluster", reached)
     return world
 
 
@@ -156,7 +156,7 @@ async def test_a_pod_goes_on_leaving_while_the_api_server_is_down(world: Any, au
             nursery.start_soon(leave, world, "default", PLACE, 7400, None)
             await trio.sleep(10)
             world.replicas = None
-            await trio.sleep(3 * leaving.API_S)
+            await trio.sleep(3 * leaving.API_TIMEOUT_S)
             assert nursery.child_tasks
             assert world.nodes.pop()["state"] == "leaving"
 
@@ -185,7 +185,7 @@ def test_a_surplus_pod_names_the_nodes_that_cannot_take_its_data() -> None:
     world = World()
     world.nodes[0]["connected"] = False
     world.cluster["without_room"] = ["q-2"]
-    assert "q-0 cannot be reached; there is no room on q-2" in waits_for(world.cluster, "q-1")
+    assert "q-0 cannot be reached; there is no room on q-2" in explain_pending_removal(world.cluster, "q-1")
 
 
 async def test_a_pod_that_starts_cancels_only_its_own_removal(world: Any, autojump_clock: object) -> None:
@@ -193,7 +193,7 @@ async def test_a_pod_that_starts_cancels_only_its_own_removal(world: Any, autoju
         node["state"] = "leaving"
     world.refusal = "group 0 has no leader"
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(stay, PLACE, 7400, None)
+        nursery.start_soon(cancel_removal, PLACE, 7400, None)
         await trio.sleep(60)
         world.refusal = ""
     assert [node["state"] for node in world.nodes] == ["leaving", "active"]

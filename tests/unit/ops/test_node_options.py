@@ -15,10 +15,10 @@ from quorate.ops.cli.helptext import helps_of
 from quorate.ops.cli.program import Command
 from quorate.ops.commands.cluster import start
 from quorate.ops.nodes import config, replica
-from quorate.ops.nodes.dev import PER_NODE, DevOptions, command, layout
+from quorate.ops.nodes.dev import PER_NODE, DevOptions, command, list_nodes
 from quorate.ops.nodes.host_processes import settings_of
-from quorate.ops.nodes.options import DECLARED, Options, as_flags, flag_of, merge
-from quorate.ops.nodes.replica import ReplicaConfig, checked_config
+from quorate.ops.nodes.options import DECLARED_OPTIONS, Options, as_flags, flag_of, merge
+from quorate.ops.nodes.replica import ReplicaConfig, load_config
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.runtime.process.config import EtcdSettings, NodeConfig
 
@@ -53,12 +53,12 @@ def stated_default(name: str) -> str | None:
 
 
 def test_each_option_has_help() -> None:
-    assert not [name for name in DECLARED if not HELPS.get(name)], "write a docstring below the field"
+    assert not [name for name in DECLARED_OPTIONS if not HELPS.get(name)], "write a docstring below the field"
 
 
 def test_each_option_reaches_the_node() -> None:
     source = inspect.getsource(config)
-    for name, option in DECLARED.items():
+    for name, option in DECLARED_OPTIONS.items():
         if not option.sets:
             is_read = re.search(rf'options\.({name}\b|parsed\("{name}"\))', source)
             assert is_read, f"{name} has no effect: give it `sets`, or read it in ops/nodes/config.py"
@@ -70,18 +70,22 @@ def test_each_option_reaches_the_node() -> None:
 
 
 def test_parsers_are_no_lambdas() -> None:
-    lambdas = [name for name, one in DECLARED.items() if one.parse and one.parse.__name__ == "<lambda>"]
+    lambdas = [
+        name for name, one in DECLARED_OPTIONS.items() if one.parse and one.parse.__name__ == "<lambda>"
+    ]
     assert not lambdas, "a lambda in an annotation cannot see the module's names: define a function"
 
 
-@pytest.mark.parametrize("name", [name for name in DECLARED if stated_default(name)])
+@pytest.mark.parametrize("name", [name for name in DECLARED_OPTIONS if stated_default(name)])
 def test_help_states_the_default_that_the_node_has(name: str) -> None:
     flag, stated = f"--{flag_of(name)}", stated_default(name)
     options = merge(SERVE.bind([flag, stated])[1]["options"], Options(**BASE))
-    if DECLARED[name].only == "database":
-        assert options.parsed(name) == Options().parsed(name)
+    if DECLARED_OPTIONS[name].only == "database":
+        assert options.parse_option(name) == Options().parse_option(name)
     else:
-        assert config.settings(options) == config.settings(Options(**BASE)), f"{flag} has another default"
+        assert config.build_settings(options) == config.build_settings(Options(**BASE)), (
+            f"{flag} has another default"
+        )
 
 
 def helps_of_replica() -> dict[str, str]:
@@ -104,36 +108,38 @@ def test_dev_and_replica_config_state_the_defaults_that_the_node_has(helps: dict
     assert found
     for name, default in found.items():
         options = merge(SERVE.bind([f"--{flag_of(name)}", default])[1]["options"], Options(**BASE))
-        assert config.settings(options) == config.settings(Options(**BASE)), f"{name} has another default"
+        assert config.build_settings(options) == config.build_settings(Options(**BASE)), (
+            f"{name} has another default"
+        )
 
 
 def test_replica_config_has_each_option() -> None:
-    wanted = {NAMED_OTHERWISE.get(name, name) for name in DECLARED.keys() - NOT_IN_REPLICA.keys()}
+    wanted = {NAMED_OTHERWISE.get(name, name) for name in DECLARED_OPTIONS.keys() - NOT_IN_REPLICA.keys()}
     present = {field.name for field in fields(ReplicaConfig)}
     missing, surplus = sorted(wanted - present), sorted(present - wanted)
     assert not missing, f"add {missing} at the end of ReplicaConfig, or with a reason to NOT_IN_REPLICA"
     assert not surplus, f"ReplicaConfig has {surplus}, which are no options, or are in NOT_IN_REPLICA"
-    assert NOT_IN_REPLICA.keys() <= DECLARED.keys()
+    assert NOT_IN_REPLICA.keys() <= DECLARED_OPTIONS.keys()
 
 
 def test_a_replica_has_the_defaults_of_serve() -> None:
-    node, _ = checked_config(ReplicaConfig(**BASE))
-    assert replace(node, owns_process=True) == config.settings(Options(**BASE)).node
+    node, _ = load_config(ReplicaConfig(**BASE))
+    assert replace(node, owns_process=True) == config.build_settings(Options(**BASE)).node
 
 
 def test_a_replica_takes_an_ordering_and_an_election_timeout() -> None:
-    node, _ = checked_config(ReplicaConfig(**BASE, ordering="nopaxos", election_min=2))
+    node, _ = load_config(ReplicaConfig(**BASE, ordering="nopaxos", election_min=2))
     assert (node.ordering, node.engine.election_ms_min) == ("nopaxos", 2000)
     with pytest.raises(ValueError, match="--ordering paxos: expected raft or nopaxos"):
-        checked_config(ReplicaConfig(**BASE, ordering="paxos"))
+        load_config(ReplicaConfig(**BASE, ordering="paxos"))
 
 
 def test_further_processes_listen_at_ports_of_their_own() -> None:
     names = [one.field for one in SERVE.options.values() if one.metavar.startswith("HOST:PORT")]
     given = {name: f"127.0.0.1:{100 + 10 * at}" for at, name in enumerate(names)}
-    node = settings_of(config.settings(Options(**BASE | given)), 2, 2).node
+    node = settings_of(config.build_settings(Options(**BASE | given)), 2, 2).node
     for name, address in given.items():
-        target, _, field = (DECLARED[name].sets or f"NodeConfig.{name}").partition(".")
+        target, _, field = (DECLARED_OPTIONS[name].sets or f"NodeConfig.{name}").partition(".")
         value = getattr(node.etcd_settings if target == "EtcdSettings" else node, field)
         assert address.rpartition(":")[2] not in str(value), f"move --{flag_of(name)} in host_processes.py"
 
@@ -147,10 +153,10 @@ def test_dev_spells_the_options_that_it_passes_on_like_serve() -> None:
 
 def test_dev_gives_its_options_to_each_node(tmp_path: Path) -> None:
     options = DevOptions(machine=["a", "b"], tracing=True, replicas=1, ordering="nopaxos", etcd=2379)
-    for node in layout(options, tmp_path):
+    for node in list_nodes(options, tmp_path):
         words = command(node, options)
         given = SERVE.bind(words[words.index("serve") + 1 :])[1]["options"]
-        assert as_flags(merge(options.shared(), given)) == as_flags(given)
+        assert as_flags(merge(options.shared_options(), given)) == as_flags(given)
         assert (given.machine, given.tracing, given.data) == (("a", "b"), True, str(node.directory))
 
 
@@ -158,4 +164,4 @@ def test_a_replica_refuses_a_file_that_names_a_database(tmp_path):
     file = tmp_path / "n1.toml"
     file.write_text('listen = "127.0.0.1:1"\ndatabase = "postgresql://app@127.0.0.1/app"\n')
     with pytest.raises(ValueError, match="database: a Replica keeps its data in a directory"):
-        checked_config(file)
+        load_config(file)

@@ -132,7 +132,7 @@ def test_systemd_starts_a_node_again_that_failed_but_not_one_that_was_removed(
 
 async def test_a_line_break_in_a_status_adds_no_field(manager: tuple[socket.socket, str]) -> None:
     listening, name = manager
-    await ServiceManager({"NOTIFY_SOCKET": name}).tell(status="opening /data\nMAINPID=1")
+    await ServiceManager({"NOTIFY_SOCKET": name}).notify(status="opening /data\nMAINPID=1")
     assert received(listening) == ["STATUS=opening /data MAINPID=1"]
 
 
@@ -140,8 +140,8 @@ async def test_a_service_manager_that_is_gone_does_not_stop_the_node(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     service = ServiceManager({"NOTIFY_SOCKET": str(tmp_path / "none")})
-    await service.tell("READY=1")
-    await service.tell("WATCHDOG=1")
+    await service.notify("READY=1")
+    await service.notify("WATCHDOG=1")
     assert "".join(capfd.readouterr()).count("cannot be told") == 1
 
 

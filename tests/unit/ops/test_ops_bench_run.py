@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from quorate.bench.load.runs.registry import SUBJECTS
-from quorate.bench.load.runs.results import Load, MachineInfo, Measurement, Shape, read
+from quorate.bench.load.runs.results import Load, MachineInfo, Measurement, Shape, read_run
 from quorate.bench.load.runs.runner import Runner
 from quorate.bench.load.runs.workloads import WORKLOADS
 from quorate.ops.cli import app
@@ -46,9 +46,9 @@ def pretended(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Any]]:
             measurement = Measurement(
                 subject=step.subject.name, shape=step.shape, repeat=step.repeat, load=LOAD
             )
-            self._keep(step, measurement)
+            self._save_result(step, measurement)
 
-    monkeypatch.setattr(Runner, "_batch", batch)
+    monkeypatch.setattr(Runner, "_run_batch", batch)
     yield raised
 
 
@@ -131,7 +131,7 @@ def test_a_run_is_saved_with_the_command_that_repeats_it(run: Ran, pretended: li
     assert "16 measurements of quorate-one, quorate: about " in err
     assert err.endswith("quorate: the results are in first.json\n")
     assert "100/s" in out
-    first = read(Path("first.json"))
+    first = read_run(Path("first.json"))
     assert len(first.measurements) == 16
     assert {one.name: one.missing for one in first.subjects} == {"quorate-one": None, "quorate": None}
     assert first.machine.cores >= 1
@@ -139,7 +139,7 @@ def test_a_run_is_saved_with_the_command_that_repeats_it(run: Ran, pretended: li
     program, *words = first.command.split()
     assert (program, words[:2]) == ("quorate", ["bench", "run"])
     assert run(*words[2:], "-o", "second.json")[0] == 0
-    second = read(Path("second.json"))
+    second = read_run(Path("second.json"))
     assert second.command == first.command
     shapes = [[(one.subject, one.shape, one.repeat) for one in run.measurements] for run in (first, second)]
     assert shapes[0] == shapes[1]
@@ -150,14 +150,14 @@ def test_a_run_with_clients_leaves_out_and_names_systems_with_one(run: Ran, pret
     assert code == 0, err
     assert "quorate-embedded is left out: it has only one client, not 4" in err
     assert "4 callers, 4 clients" in out
-    found = read(Path("r.json"))
+    found = read_run(Path("r.json"))
     assert "--clients 2,4" in found.command
     assert "quorate-embedded" not in {one.subject for one in found.measurements}
 
 
 def test_tls_is_measured_in_turns_and_the_results_state_it(run: Ran, pretended: list[Any]) -> None:
     assert run("--subjects", "quorate", "--tls", "--callers", "64", "--repeats", "2", "-o", "r.json")[0] == 0
-    found = read(Path("r.json"))
+    found = read_run(Path("r.json"))
     assert [one.title for one in found.subjects] == ["Quorate", "Quorate, TLS"]
     assert "TLS 1.3" in found.subjects[1].note
     order = [one.subject for one in found.measurements if one.shape.workload == "write"]
@@ -167,7 +167,7 @@ def test_tls_is_measured_in_turns_and_the_results_state_it(run: Ran, pretended: 
 
 def test_the_saved_command_has_all_digits_of_a_rate(run: Ran, pretended: list[Any]) -> None:
     assert run("--subjects", "quorate", "--rate", "1234567.5", "-o", "r.json")[0] == 0
-    assert "--rate 1234567.5 " in read(Path("r.json")).command
+    assert "--rate 1234567.5 " in read_run(Path("r.json")).command
 
 
 def test_results_are_printed_if_they_cannot_be_saved(run: Ran, pretended: list[Any]) -> None:
@@ -187,11 +187,11 @@ def test_the_default_results_file_is_named_after_the_time(run: Ran, pretended: l
 def test_a_missing_system_is_reported_and_left_out(
     run: Ran, pretended: list[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(type(SUBJECTS["quorate"]), "missing", lambda self: _lacks(self.name))
+    monkeypatch.setattr(type(SUBJECTS["quorate"]), "why_unavailable", lambda self: _lacks(self.name))
     code, _, err = run("--subjects", "quorate,quorate-one", "-o", "r.json")
     assert code == 0
     assert err.startswith("quorate: quorate is left out: it is not installed: make it\n")
-    found = read(Path("r.json"))
+    found = read_run(Path("r.json"))
     assert [(one.name, one.missing) for one in found.subjects] == [
         ("quorate", "it is not installed: make it"),
         ("quorate-one", None),
@@ -217,7 +217,9 @@ def test_an_interrupted_run_keeps_its_results(run: Ran, pretended: list[Any], nu
         signal.signal(signal.SIGINT, inherited)
     assert code == 130
     assert "interrupted; 1 of 2 measurements are in r.json" in err
-    assert [one.shape for one in read(Path("r.json")).measurements] == [Shape(workload="write", callers=1)]
+    assert [one.shape for one in read_run(Path("r.json")).measurements] == [
+        Shape(workload="write", callers=1)
+    ]
     assert signal.getsignal(signal.SIGTERM) is before
 
 
@@ -226,7 +228,7 @@ def test_data_in_memory_causes_a_warning(
 ) -> None:
     disk = "tmpfs on tmpfs, 1 µs a sync"
     machine = MachineInfo(cpu="", cores=2, memory_gb=1, system="", python="", disk=disk)
-    monkeypatch.setattr(bench_run, "describe", lambda directory: machine)
+    monkeypatch.setattr(bench_run, "describe_host", lambda directory: machine)
     code, _, err = run("--subjects", "quorate", "--data", ".")
     assert code == 0
     assert err.startswith("quorate: . is in memory: the results will not include a disk; choose")
@@ -242,7 +244,7 @@ def test_help_names_every_workload(run: Ran) -> None:
 def test_a_measurement_started_by_nohup_keeps_ignoring_its_signal() -> None:
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        with bench_run._ending():
+        with bench_run._interrupt_on_signals():
             assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
             assert signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL
     finally:

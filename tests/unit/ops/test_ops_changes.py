@@ -15,7 +15,7 @@ import trio
 
 import quorate.ops.cli.common
 import quorate.ops.commands.cluster.changes
-from quorate.ops.cli.common import ELECTION_S, CommonOptions, administer, after_elections
+from quorate.ops.cli.common import ELECTION_WAIT_S, CommonOptions, administer, retry_until_final
 from quorate.ops.cli.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
 from quorate.ops.commands.cluster import group, member, waits
 from quorate.ops.nodes.hosts import Address, parse_address
@@ -119,8 +119,8 @@ async def test_a_report_is_kept_if_no_election_ends_before_the_time_limit(
         return answers[-1]
 
     with trio.fail_after(limit_s):
-        assert await after_elections("first", lambda answer: False, ask) == answers[-1]
-    assert min(limit_s, ELECTION_S) - 0.5 < trio.current_time() <= ELECTION_S
+        assert await retry_until_final("first", lambda answer: False, ask) == answers[-1]
+    assert min(limit_s, ELECTION_WAIT_S) - 0.5 < trio.current_time() <= ELECTION_WAIT_S
 
 
 @pytest.mark.parametrize(
@@ -242,16 +242,16 @@ def test_a_request_that_must_not_be_repeated_fails_with_its_connection_and_other
     for operation in ("group-split", "member-remove"):
         requests.admin(operation, [1], token=operation)
     requests.send(0)
-    requests.dropped(cast(Any, nodes.pop(1)))
+    requests.on_link_dropped(cast(Any, nodes.pop(1)))
     assert {name: type(error) for name, error in outcomes.items()} == {"group-split": OutcomeUnknown}
     requests.send(0)
     assert sent == [("a", "group-split"), ("a", "member-remove"), ("b", "member-remove")]
-    requests.answered(0, [3, Code.UNAVAILABLE, "no leader"], b"")
+    requests.on_answer(0, [3, Code.UNAVAILABLE, "no leader"], b"")
     assert isinstance(outcomes["member-remove"], Unavailable)
     for number in range(4, 5 + REFUSED_MAX):
         requests.admin("cluster", [])
         requests.send(0)
-        requests.answered(0, [number, Code.UNAVAILABLE, "no leader"], b"")
+        requests.on_answer(0, [number, Code.UNAVAILABLE, "no leader"], b"")
     assert [node for node, _ in sent[-4:]] == ["b", "b", "c", "d"]
 
 

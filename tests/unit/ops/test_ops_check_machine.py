@@ -13,7 +13,7 @@ import pytest
 
 from quorate.ops.cli.app import run
 from quorate.ops.nodes import fitness
-from quorate.ops.nodes.fitness import Measurements, judge
+from quorate.ops.nodes.fitness import Measurements, rate_host
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 
@@ -33,7 +33,7 @@ GOOD = Measurements(
 
 
 def test_a_good_machine_is_fit_without_remarks() -> None:
-    assert {(one.verdict, one.reason) for one in judge(GOOD, 16)} == {("fit", "")}
+    assert {(one.verdict, one.reason) for one in rate_host(GOOD, 16)} == {("fit", "")}
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_a_good_machine_is_fit_without_remarks() -> None:
     ],
 )
 def test_each_weakness_is_named_with_its_reason(measured: dict[str, Any], check: str, verdict: str) -> None:
-    found = [one for one in judge(replace(GOOD, **measured), 16) if one.verdict != "fit"]
+    found = [one for one in rate_host(replace(GOOD, **measured), 16) if one.verdict != "fit"]
     assert [(one.check, one.verdict) for one in found] == [(check, verdict)]
     assert found[0].reason
 
@@ -66,19 +66,19 @@ def test_each_weakness_is_named_with_its_reason(measured: dict[str, Any], check:
 def test_this_machine_is_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(fitness, "_SYNC_S", 0.0)
-    monkeypatch.setattr(fitness, "_PAUSES_S", 0.01)
+    monkeypatch.setattr(fitness, "_SYNC_TEST_S", 0.0)
+    monkeypatch.setattr(fitness, "_PAUSE_TEST_S", 0.01)
     code = run(["check", "perf", str(tmp_path), "-w", "json"])
     result = json.loads(capsys.readouterr().out)
     assert code == (0 if result["fit"] else 1)
-    assert len(result["findings"]) == len(judge(GOOD, 16))
+    assert len(result["findings"]) == len(rate_host(GOOD, 16))
     assert list(tmp_path.iterdir()) == []
 
 
 def test_measuring_a_disk_leaves_room_for_the_node_on_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fitness, "_SYNC_S", 0.1)
+    monkeypatch.setattr(fitness, "_SYNC_TEST_S", 0.1)
     monkeypatch.setattr(fitness, "_FILE_MAX", 3 * 4096)
     sizes = []
     sync = os.fdatasync
@@ -98,7 +98,7 @@ def test_a_full_disk_is_judged_like_any_other(tmp_path: Path, monkeypatch: pytes
 
     monkeypatch.setattr(os, "fdatasync", refuse)
     syncs = fitness.sync_times(tmp_path)
-    found = judge(replace(GOOD, syncs_ms=syncs, space=0), 16)
+    found = rate_host(replace(GOOD, syncs_ms=syncs, space=0), 16)
     assert [one.check for one in found if one.verdict == "unfit"] == ["disk sync", "free space"]
 
 

@@ -11,12 +11,12 @@ import pytest
 from quorate.ops.cli.exits import FAILED, Failure
 from quorate.ops.commands.cluster.start import serve
 from quorate.ops.nodes import config as node_config
-from quorate.ops.nodes.config import settings
+from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.hosts import Address, parse_address
 from quorate.ops.nodes.options import Options, merge
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.runtime.process.config import address_text
+from quorate.shards.runtime.process.config import format_host_port
 from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.devprocess import ISOLATED, environment
 from tests.helpers.waiting import GUARD_S
@@ -36,29 +36,29 @@ def write(tmp_path: Path, text: str) -> Path:
 
 
 def test_a_node_without_a_list_is_a_cluster_of_its_own() -> None:
-    chosen = settings(BASE).node
+    chosen = build_settings(BASE).node
     assert chosen.cluster == {"n1": Address("127.0.0.1", 7500)}
-    assert (chosen.groups, chosen.replicas, settings(BASE).log_level) == (16, 1, "info")
+    assert (chosen.groups, chosen.replicas, build_settings(BASE).log_level) == (16, 1, "info")
     assert chosen.advertise == chosen.listen
 
 
 def test_one_setting_bounds_the_caches_of_groups_and_store_together(tmp_path: Path) -> None:
     for options, mib in ((BASE, 96), (merge(BASE, read_file(write(tmp_path, "cache-mib = 500"))), 500)):
-        made = settings(options).node
+        made = build_settings(options).node
         assert made.engine.cache_bytes + made.engine.log_cache_bytes + made.store_cache_bytes == mib << 20
-    assert settings(BASE).node.engine == EngineSettings()
+    assert build_settings(BASE).node.engine == EngineSettings()
     with pytest.raises(Failure, match="--cache-mib 0: expected a number from 1 to"):
-        settings(with_(cache_mib=0))
+        build_settings(with_(cache_mib=0))
 
 
 def test_a_group_has_three_replicas_by_default() -> None:
-    assert settings(with_(cluster=THREE)).node.replicas == 3
-    assert settings(with_(cluster=THREE, replicas=1)).node.replicas == 1
+    assert build_settings(with_(cluster=THREE)).node.replicas == 3
+    assert build_settings(with_(cluster=THREE, replicas=1)).node.replicas == 1
 
 
 def test_the_peer_address_defaults_to_the_one_in_the_cluster_list() -> None:
     options = Options(name="n2", data="d", listen="localhost:1", cluster=THREE)
-    assert settings(options).node.peer == Address("127.0.0.1", 7501)
+    assert build_settings(options).node.peer == Address("127.0.0.1", 7501)
 
 
 def test_keys_of_the_file_are_the_flags_names_and_flags_win(tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ def test_keys_of_the_file_are_the_flags_names_and_flags_win(tmp_path: Path) -> N
         'name = "n1"\ndata = "d"\nlisten = "127.0.0.1:1"\ngroups = 4\nallow-plaintext = true\n'
         'log-level = "debug"\n[cluster]\nn1 = "127.0.0.1:2"\nn2 = "10.0.0.2:2"\n',
     )
-    chosen = settings(merge(Options(groups=8), read_file(path)))
+    chosen = build_settings(merge(Options(groups=8), read_file(path)))
     assert (chosen.node.groups, chosen.node.replicas, chosen.log_level) == (8, 2, "debug")
     assert chosen.node.cluster["n2"] == Address("10.0.0.2", 2)
 
@@ -126,9 +126,9 @@ def test_a_path_in_a_file_is_relative_to_the_file_and_may_begin_at_home(
     (tmp_path / "etc").mkdir()
     for text, expected in (("data/n1", "etc/data/n1"), ("~/n1", "home/n1"), ("/srv/n1", "/srv/n1")):
         options = read_file(write(tmp_path / "etc", f"data = '{text}'"))
-        assert settings(merge(options, BASE)).node.data == tmp_path / expected
-    assert settings(with_(data="~/n1")).node.data == tmp_path / "home/n1"
-    assert settings(with_(data="n1")).node.data.absolute() == tmp_path / "n1"
+        assert build_settings(merge(options, BASE)).node.data == tmp_path / expected
+    assert build_settings(with_(data="~/n1")).node.data == tmp_path / "home/n1"
+    assert build_settings(with_(data="n1")).node.data.absolute() == tmp_path / "n1"
 
 
 def test_a_store_relative_to_the_working_directory_stays_in_use(
@@ -192,16 +192,19 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
 )
 def test_each_mistake_is_named(changes: dict[str, object], words: str) -> None:
     with pytest.raises(Failure) as caught:
-        settings(with_(**changes))
+        build_settings(with_(**changes))
     assert words in str(caught.value)
 
 
 def test_plaintext_addresses_need_a_flag() -> None:
-    assert settings(with_(listen="10.0.0.1:7400", allow_plaintext=True)).node.listen == ("10.0.0.1", 7400)
+    assert build_settings(with_(listen="10.0.0.1:7400", allow_plaintext=True)).node.listen == (
+        "10.0.0.1",
+        7400,
+    )
 
 
 def test_a_single_node_needs_no_peer_address() -> None:
-    chosen = settings(Options(name="n1", data="d", listen="127.0.0.1:7400")).node
+    chosen = build_settings(Options(name="n1", data="d", listen="127.0.0.1:7400")).node
     assert (chosen.peer, list(chosen.cluster), chosen.replicas) == (None, ["n1"], 1)
 
 
@@ -224,16 +227,18 @@ def test_a_single_node_needs_no_peer_address() -> None:
 def test_clients_and_nodes_are_told_an_address_that_they_can_connect_to(
     monkeypatch: pytest.MonkeyPatch, changes: dict[str, object], advertised: str
 ) -> None:
-    monkeypatch.setattr(node_config, "own_address", lambda *, ipv6: "2001:db8::6" if ipv6 else "192.0.2.4")
-    chosen = settings(with_(**changes, allow_plaintext=True)).node
-    assert address_text(chosen.advertise) == advertised
+    monkeypatch.setattr(
+        node_config, "find_own_address", lambda *, ipv6: "2001:db8::6" if ipv6 else "192.0.2.4"
+    )
+    chosen = build_settings(with_(**changes, allow_plaintext=True)).node
+    assert format_host_port(chosen.advertise) == advertised
     assert not any(Address(*peer).is_wildcard for peer in chosen.cluster.values())
 
 
 def test_a_node_that_cannot_tell_its_address_asks_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_config, "own_address", lambda *, ipv6: None)
+    monkeypatch.setattr(node_config, "find_own_address", lambda *, ipv6: None)
     with pytest.raises(Failure, match=r"--listen .*; add --advertise HOST:7400"):
-        settings(with_(listen="0.0.0.0:7400", allow_plaintext=True))
+        build_settings(with_(listen="0.0.0.0:7400", allow_plaintext=True))
 
 
 LISTENS_AT_ITS_OWN = """

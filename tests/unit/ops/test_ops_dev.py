@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.ops.cli.exits import Failure
-from quorate.ops.nodes.dev import DevOptions, check_ports, layout, typed_program
+from quorate.ops.nodes.dev import DevOptions, check_ports, list_nodes, program_for_shell
 
 
 def installed(directory: Path, monkeypatch: pytest.MonkeyPatch, *, path: Path) -> str:
@@ -22,12 +22,12 @@ def installed(directory: Path, monkeypatch: pytest.MonkeyPatch, *, path: Path) -
 
 def test_a_program_on_the_path_needs_its_name_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     installed(tmp_path, monkeypatch, path=tmp_path)
-    assert typed_program() == "quorate"
+    assert program_for_shell() == "quorate"
 
 
 def test_a_program_off_the_path_needs_its_full_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = installed(tmp_path, monkeypatch, path=Path("/usr/bin"))
-    assert typed_program() == program
+    assert program_for_shell() == program
 
 
 def test_an_active_virtual_environment_is_not_active_in_other_terminals(
@@ -35,7 +35,7 @@ def test_an_active_virtual_environment_is_not_active_in_other_terminals(
 ) -> None:
     program = installed(tmp_path, monkeypatch, path=tmp_path)
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    assert typed_program() == program
+    assert program_for_shell() == program
 
 
 def test_a_relative_path_with_a_space_is_made_whole_and_quoted(
@@ -43,12 +43,12 @@ def test_a_relative_path_with_a_space_is_made_whole_and_quoted(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "argv", ["my env/bin/quorate", "dev"])
-    assert typed_program() == f"'{tmp_path}/my env/bin/quorate'"
+    assert program_for_shell() == f"'{tmp_path}/my env/bin/quorate'"
 
 
 def test_a_module_is_run_by_its_interpreter(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "argv", ["/src/quorate/__main__.py", "dev"])
-    assert typed_program() == f"{sys.executable} -m quorate"
+    assert program_for_shell() == f"{sys.executable} -m quorate"
 
 
 @pytest.mark.parametrize(
@@ -67,4 +67,4 @@ def test_ports_for_etcd_that_the_cluster_needs_itself_are_refused_with_others(
 ) -> None:
     options = DevOptions(port=port, etcd=etcd)
     with pytest.raises(Failure, match=f"port {needed} for itself; .*, such as --etcd {other}$"):
-        check_ports(layout(options, tmp_path), options)
+        check_ports(list_nodes(options, tmp_path), options)

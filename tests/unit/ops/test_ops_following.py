@@ -16,10 +16,10 @@ from trio.testing import MockClock
 
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.output import Format, Live, Row
-from quorate.ops.commands.cluster.top import _PAGES
-from quorate.ops.commands.cluster.top_page import fitted
+from quorate.ops.commands.cluster.top import _PAGE_FORMATS
+from quorate.ops.commands.cluster.top_page import fit_to_terminal
 from quorate.ops.commands.data.following import follow
-from quorate.shards.engine.health.rates import frame
+from quorate.shards.engine.health.rates import build_frame
 from tests.helpers.waiting import GUARD_S
 
 LIVE = Live(lambda row: f"n is {row['n']}", ("n",))
@@ -96,7 +96,7 @@ def test_rates_are_of_committed_entries_and_counted_for_the_leader() -> None:
     before = {1: status(group(1, "leader", commit=10)), 2: status(group(1, "follower", commit=9))}
     follower = group(1, "follower", commit=28, applied=25)
     now = {1: status(group(1, "leader", commit=30, applied=30)), 2: status(follower)}
-    shown = frame(NODES, now, before, 2.0)
+    shown = build_frame(NODES, now, before, 2.0)
     group_1 = shown["groups"][0]
     assert (shown["entries_s"], group_1["entries_s"], group_1["behind"]) == (10.0, 10.0, 5)
     assert [(node["leads"], node["entries_s"]) for node in shown["nodes"]] == [(1, 10.0), (0, None)]
@@ -104,15 +104,15 @@ def test_rates_are_of_committed_entries_and_counted_for_the_leader() -> None:
 
 def test_of_two_leaders_the_one_with_the_later_term_is_shown() -> None:
     statuses = {1: status(group(1, "leader", term=3)), 2: status(group(1, "leader", term=4))}
-    shown = frame(NODES, statuses, None, 0)
+    shown = build_frame(NODES, statuses, None, 0)
     assert (shown["groups"][0]["leader"], shown["groups"][0]["term"]) == ("n2", 4)
 
 
 def test_a_silent_node_is_shown_as_down() -> None:
-    shown = frame(NODES, {2: status(group(1, "follower"))}, None, 0)
+    shown = build_frame(NODES, {2: status(group(1, "follower"))}, None, 0)
     assert [node["up"] for node in shown["nodes"]] == [False, True]
     assert shown["groups"][0]["leader"] is None
-    page = _PAGES.line(shown)
+    page = _PAGE_FORMATS.line(shown)
     assert "nodes 1 of 2 up   groups 0 of 1 led" in page
 
 
@@ -122,14 +122,14 @@ def test_a_page_fits_into_the_terminal_and_begins_with_what_matters(width: int, 
     client = {"session": "0123456789ab", "what": "", "name": "worker/4711", "host": "10.0.0.7", "user": ""}
     lock = {"type": "lock", "namespace": "", "name": "nightly " + "long " * 40, "key": None}
     shown = {
-        **frame(NODES, statuses, None, 0),
+        **build_frame(NODES, statuses, None, 0),
         "health": [{"weight": "warning", "text": f"Trouble {at}.", "more": "Do " * 50} for at in range(9)],
         "waiting": [{**lock, "holders": [client], "waiting": [client] * 5}] * 9,
         "slow": [],
     }
     console = Console(file=StringIO(), width=width, height=height, highlight=False)
     with console.capture() as capture:
-        console.print(fitted(console, shown))
+        console.print(fit_to_terminal(console, shown))
     lines = capture.get().splitlines()
     assert len(lines) <= height
     assert max(map(len, lines)) <= width
@@ -141,10 +141,10 @@ def test_a_page_fits_into_the_terminal_and_begins_with_what_matters(width: int, 
 
 
 def test_a_cluster_without_answers_can_be_shown() -> None:
-    shown = frame(NODES, {}, None, 0)
-    assert "nodes 0 of 2 up" in _PAGES.line(shown)
-    assert _PAGES.simple is not None
-    assert _PAGES.simple(shown).count("\n") == 1
+    shown = build_frame(NODES, {}, None, 0)
+    assert "nodes 0 of 2 up" in _PAGE_FORMATS.line(shown)
+    assert _PAGE_FORMATS.simple is not None
+    assert _PAGE_FORMATS.simple(shown).count("\n") == 1
 
 
 @pytest.mark.parametrize(
@@ -159,4 +159,4 @@ def test_reads_add_up_over_replicas_despite_restarts_and_older_releases(
             for node, role, count in zip((1, 2), ("leader", "follower"), reads, strict=True)
         }
 
-    assert frame(NODES, survey(*counts), survey(10, 10), 2.0)["groups"][0]["reads_s"] == rate
+    assert build_frame(NODES, survey(*counts), survey(10, 10), 2.0)["groups"][0]["reads_s"] == rate

@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.ops.commands.cluster import balancing
-from quorate.ops.commands.cluster.leaderships import count_led, until_drained
+from quorate.ops.commands.cluster.leaderships import count_leaderships, wait_until_drained
 from quorate.primitives.errors import OutcomeUnknown
 from quorate.router.client.client import Client
 
@@ -68,13 +68,13 @@ async def test_leaderships_that_no_answer_tells_are_unknown(
     answering: tuple[int, ...], counts: list[int | None], autojump_clock: MockClock
 ) -> None:
     nodes = Nodes(answering)
-    assert list((await count_led(cast(Client, nodes), CLUSTER)).values()) == counts
+    assert list((await count_leaderships(cast(Client, nodes), CLUSTER)).values()) == counts
     assert set(nodes.asked) == {"observe"}
 
 
 async def test_a_rebalance_asks_nothing_more_once_it_has_seen_its_end(autojump_clock: MockClock) -> None:
     nodes = Nodes((1, 2, 3))
-    await balancing._even(cast(Client, nodes))
+    await balancing._wait_until_balanced(cast(Client, nodes))
     assert nodes.asked.count("cluster") == 2  # One shows that the slots rest, and one that the leaders do.
 
 
@@ -109,5 +109,5 @@ async def test_a_drain_waits_until_the_leaders_name_other_sequencers(
     ordering: str, sequencers: list[int | None], autojump_clock: MockClock
 ) -> None:
     nodes = Sequenced(ordering, list(sequencers))
-    assert await until_drained(cast(Client, nodes), "n2") == []
+    assert await wait_until_drained(cast(Client, nodes), "n2") == []
     assert not nodes.sequencers

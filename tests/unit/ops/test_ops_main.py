@@ -13,7 +13,7 @@ import trio
 
 from quorate.ops.cli import app
 from quorate.ops.cli.app import move_global_options
-from quorate.ops.cli.exits import Failure, UsageError, explain, leaf
+from quorate.ops.cli.exits import Failure, UsageError, explain, pick_main_error
 from quorate.primitives.errors import (
     InvariantViolation,
     OutcomeUnknown,
@@ -147,7 +147,10 @@ def test_lines_are_single_and_say_what_is_wrong() -> None:
 
 def test_an_invariant_violation_comes_first_in_an_exception_group() -> None:
     violation = InvariantViolation("two leaders")
-    assert leaf(BaseExceptionGroup("a", [Unavailable("x"), KeyboardInterrupt(), violation])) is violation
+    assert (
+        pick_main_error(BaseExceptionGroup("a", [Unavailable("x"), KeyboardInterrupt(), violation]))
+        is violation
+    )
 
 
 def test_help_and_version_are_data(capsys: pytest.CaptureFixture[str]) -> None:

@@ -14,7 +14,16 @@ import trio
 import trio.testing
 
 from quorate.ops.cli.signals import describe_exit
-from quorate.ops.nodes.supervisor import SILENT, Ended, Event, Ready, Service, Started, stop, supervise
+from quorate.ops.nodes.supervisor import (
+    STALLED_LOOP_CONDITION,
+    Ended,
+    Event,
+    Ready,
+    Service,
+    Started,
+    stop,
+    supervise,
+)
 from tests.helpers.waiting import GUARD_S
 
 SERVES = "import sys, time; print('starting'); print('ready: here', flush=True); sys.stdin.read()"
@@ -130,5 +139,5 @@ async def test_a_watched_process_that_falls_silent_does_not_serve_and_is_ended(h
     with trio.fail_after(GUARD_S):
         await supervise(service, sending, restart=False)
     _, ended = receiving.receive_nowait(), receiving.receive_nowait()
-    assert told == ["n2", "", SILENT]
+    assert told == ["n2", "", STALLED_LOOP_CONDITION]
     assert ended.code in (-signal.SIGABRT, -signal.SIGKILL)

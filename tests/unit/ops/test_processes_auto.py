@@ -5,7 +5,7 @@ import os
 import pytest
 
 from quorate.ops.nodes import fitness
-from quorate.ops.nodes.host_processes import count_of
+from quorate.ops.nodes.host_processes import parse_process_count
 
 V1 = "4:memory:/docker/a\n3:cpu,cpuacct:/docker/a\n0::/\n"
 V2 = "0::/pod/a\n"
@@ -35,4 +35,4 @@ def test_auto_respects_the_cpu_and_memory_limits_of_both_versions_of_cgroups(
     monkeypatch.setattr(fitness, "_CGROUPS", tmp_path)
     monkeypatch.setattr(fitness, "_OWN_CGROUPS", tmp_path / "own")
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: range(64))
-    assert count_of("auto") == count
+    assert parse_process_count("auto") == count

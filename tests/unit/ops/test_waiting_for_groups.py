@@ -110,7 +110,7 @@ async def test_status_prints_its_report_and_names_the_cause_of_missing_hashes(
             yield SimpleNamespace(status=report)
 
     monkeypatch.setattr(status, "within_limit", within)
-    monkeypatch.setattr(status, "Condition", lambda *_: SimpleNamespace(ask=condition, with_versions=dict))
+    monkeypatch.setattr(status, "HealthCheck", lambda *_: SimpleNamespace(ask=condition, with_versions=dict))
     common = CommonOptions(write="json", url="quorate://never-dialed.invalid", timeout=limit_s)
     with pytest.raises(Failure, match=text) as caught:
         await status.status(hashes=True, common=common)

@@ -22,7 +22,7 @@ from quorate.primitives.types.etcd.handle import (
     EtcdRelation,
     EtcdTarget,
 )
-from quorate.primitives.types.etcd.machine_revisions import SKIPPED
+from quorate.primitives.types.etcd.machine_revisions import REVISION_JUMP
 from quorate.primitives.types.etcd.wire import KEY_BYTES_MAX as LONGEST
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.primitives.wire.limits import KEY_BYTES_MAX, REQUEST_BYTES_MAX
@@ -77,10 +77,10 @@ async def test_entries_change_only_at_the_revision_that_was_seen(etcd: Etcd) -> 
 async def test_a_key_space_that_is_created_again_goes_on_behind_the_former_revisions(etcd: Etcd) -> None:
     known = await etcd.put("a", "")
     assert await etcd.delete()
-    assert await etcd.put("b", "") == known + SKIPPED + 1
-    assert await etcd.history() == EtcdHistory(known + SKIPPED, known + SKIPPED + 1)
-    assert [entry async for entry in etcd.range(revision=known + SKIPPED)] == []
-    async with etcd.watch(revision=known + SKIPPED) as events:
+    assert await etcd.put("b", "") == known + REVISION_JUMP + 1
+    assert await etcd.history() == EtcdHistory(known + REVISION_JUMP, known + REVISION_JUMP + 1)
+    assert [entry async for entry in etcd.range(revision=known + REVISION_JUMP)] == []
+    async with etcd.watch(revision=known + REVISION_JUMP) as events:
         assert (await taken(events, 1))[0].key == b"b"
     with pytest.raises(Compacted):
         await etcd.get("a", revision=known)

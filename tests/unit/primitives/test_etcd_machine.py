@@ -21,10 +21,10 @@ from quorate.primitives.types.etcd.machine_leases import KEYS_MAX
 from quorate.primitives.types.etcd.wire import (
     END,
     KEY_BYTES_MAX,
-    MANY,
     PUT_PART,
     REMOVED_PART,
     STEPS_MAX,
+    TOO_MANY_TO_COUNT,
     EtcdCheck,
     EtcdDelete,
     EtcdDeleted,
@@ -40,7 +40,7 @@ from quorate.primitives.types.etcd.wire import (
     Refused,
     encode_keys,
     encode_transaction,
-    rest_of,
+    next_page_request,
 )
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import CATALOG_ID
@@ -214,7 +214,7 @@ def test_a_large_range_is_removed_at_one_revision_and_can_be_read_before(space: 
     for first in range(0, 600, 100):
         space.run(*[EtcdPut(b"k%03d" % number) for number in range(first, first + 100)])
     revision, results = space.run(EtcdDelete(b"k", ALL, EtcdFlag.PREVIOUS), EtcdPut(b"a"))
-    assert results[0] == EtcdDeleted(MANY, ())
+    assert results[0] == EtcdDeleted(TOO_MANY_TO_COUNT, ())
     assert space.keys() == [b"a"]
     (kind, _, at, bounds), *rest = space.events(revision - 1)
     assert (kind, at, bounds) == (RANGE_REMOVED, revision, b"\0\0\0\1k")
@@ -244,7 +244,7 @@ def test_a_long_range_is_read_in_pages_of_one_revision(space: KeySpace) -> None:
             if not pages:
                 assert (page.total, page.is_counted) == (100, True)
             found, pages = found + list(page.entries), pages + 1
-            asked = rest_of(asked, page, revision)
+            asked = next_page_request(asked, page, revision)
             space.run(EtcdDelete(b"05", b"06"))
         keys = [b"%03d" % number for number in range(100)]
         assert [entry.key for entry in found] == (keys[::-1] if flags else keys)[:90]
@@ -261,7 +261,7 @@ def test_a_range_that_finds_little_ends_early_and_says_where_to_go_on(space: Key
     asked = EtcdRange(ALL, ALL, min_mod=last)
     page = space.read(asked)
     assert page == EtcdPage((), 5000, False, b"4999")
-    rest = rest_of(asked, page, last)
+    rest = next_page_request(asked, page, last)
     assert rest is not None
     assert [entry.key for entry in space.read(rest).entries] == [b"9"]
     result = space.ask(QueryOp.COUNT, 0, body=encode_keys(ALL, ALL))
@@ -346,7 +346,7 @@ def _remove_range(space: KeySpace) -> None:
 def _remove_many(space: KeySpace) -> None:
     for first in range(0, 600, 100):
         space.run(*[EtcdPut(b"b%03d" % number, b"y") for number in range(first, first + 100)])
-    assert space.run(EtcdDelete(ALL, ALL))[1][0].deleted == MANY
+    assert space.run(EtcdDelete(ALL, ALL))[1][0].deleted == TOO_MANY_TO_COUNT
 
 
 def _end_the_lease(space: KeySpace) -> None:
@@ -429,7 +429,7 @@ def test_a_restored_key_space_can_be_compacted_before_it_changes(space: KeySpace
     space.group.flush()
     state = table_prefix(space.id.slot, space.id, 0, kv_versions.META) + etcd_revisions.STATE
     at = space.group.applier.revision
-    space.group.rows.put(state, etcd_revisions.restored(space.group.rows.get(state), at))
+    space.group.rows.put(state, etcd_revisions.build_restored_state(space.group.rows.get(state), at))
     space.group.reload()
     revision, oldest = space.state()
     assert revision == oldest

@@ -11,14 +11,14 @@ from quorate.primitives.types.group.machine import (
     JOINED,
     LEFT,
     LOST,
+    MEMBER_HEADER,
     RECEIVED,
-    SHOWN,
     SLICE_MESSAGES,
     UPDATED,
     GroupMachine,
     Op,
     QueryOp,
-    acknowledged,
+    decode_acknowledgement,
 )
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.pages import decode_page
@@ -45,8 +45,8 @@ class OneGroup(OnePrimitive):
         assert not more
         found = {}
         for id, content in rows:
-            _, token, _, lost, length = SHOWN.unpack_from(content)
-            assert content[SHOWN.size : SHOWN.size + length] == id
+            _, token, _, lost, length = MEMBER_HEADER.unpack_from(content)
+            assert content[MEMBER_HEADER.size : MEMBER_HEADER.size + length] == id
             assert self.ask(QueryOp.GET, id).result == content
             found[id[1:].decode()] = (token, lost)
         return found
@@ -163,7 +163,13 @@ def test_events_tell_of_each_change(one: OneGroup) -> None:
     events = list(history.after(history.floor))
     assert [event.kind for event in events] == [JOINED, UPDATED, LOST, JOINED, LEFT]
     assert {event.key for event in events} == {encode_key("a")}
-    assert [SHOWN.unpack_from(event.value)[3] for event in events] == [False, False, True, False, False]
+    assert [MEMBER_HEADER.unpack_from(event.value)[3] for event in events] == [
+        False,
+        False,
+        True,
+        False,
+        False,
+    ]
 
 
 def test_a_message_waits_for_its_member_and_its_acknowledgement_answers_the_sender(one: OneGroup) -> None:
@@ -181,7 +187,7 @@ def test_a_message_waits_for_its_member_and_its_acknowledgement_answers_the_send
         assert one.do(a, Op.ACKNOWLEDGE, token, received[0], body=b"again").code == Code.CONDITION
         answer = one.answer(sender, at)
         assert answer is not None
-        assert acknowledged(answer.result) == (encode_key("a"), b"re " + text)
+        assert decode_acknowledgement(answer.result) == (encode_key("a"), b"re " + text)
     assert one.waiting() == 0
 
 
@@ -217,7 +223,7 @@ def test_a_message_to_any_goes_on_when_its_member_goes(one: OneGroup, how: str) 
     one.do(b, Op.ACKNOWLEDGE, second, found[0], body=b"done")
     answer = one.answer(one.creator, sent)
     assert answer is not None
-    assert acknowledged(answer.result) == (encode_key("b"), b"done")
+    assert decode_acknowledgement(answer.result) == (encode_key("b"), b"done")
 
 
 def test_messages_to_a_lost_member_wait_for_its_return_in_their_order(one: OneGroup) -> None:

@@ -13,7 +13,7 @@ from quorate import EtcdPut, Put
 from quorate.primitives.errors import CommandRefused
 from quorate.primitives.types.etcd.handle import Etcd
 from quorate.primitives.types.etcd.machine import Op, QueryOp
-from quorate.primitives.types.etcd.machine_leases import KEYS_MAX, PASSED_MAX
+from quorate.primitives.types.etcd.machine_leases import KEYS_MAX, SKIPPED_MAX
 from quorate.primitives.types.etcd.wire import encode_keys
 from quorate.primitives.types.kv.handle import Kv
 from quorate.primitives.types.kv.machine_leases import SLICE_KEYS
@@ -112,9 +112,9 @@ async def test_a_transaction_that_revokes_a_lease_waits_too(port: LocalPort) -> 
 
 async def test_a_page_of_a_leases_keys_passes_only_so_many_removed_entries(port: LocalPort) -> None:
     etcd = Etcd(port, "")
-    await fill(etcd, PASSED_MAX + 100)
-    await etcd.remove_range("0001", f"{PASSED_MAX + 99}")
+    await fill(etcd, SKIPPED_MAX + 100)
+    await etcd.remove_range("0001", f"{SKIPPED_MAX + 99}")
     page = await port.query(etcd._ref, QueryOp.LEASE_KEYS, [LEASE, 10], encode_keys(b""))
     assert page is not None and decode_page(page.result) == ([(b"0000", b"")], True)
     port.group.settle()
-    assert await etcd.lease_keys(LEASE) == [b"0000", b"%d" % (PASSED_MAX + 99)]
+    assert await etcd.lease_keys(LEASE) == [b"0000", b"%d" % (SKIPPED_MAX + 99)]

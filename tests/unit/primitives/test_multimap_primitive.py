@@ -17,9 +17,9 @@ from quorate.primitives.types.multimap.machine import (
     MultimapMachine,
     Op,
     QueryOp,
+    encode_place,
+    encode_place_prefix,
     key_of,
-    place,
-    within_place,
 )
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.codec import encode_key
@@ -224,13 +224,13 @@ def test_places_keep_the_order_of_keys_and_none_begins_another() -> None:
         "ab",
     ]
     encoded = sorted(map(encode_key, keys))
-    places = [place(key) for key in encoded]
+    places = [encode_place(key) for key in encoded]
     assert places == sorted(places)
     assert [key_of(one + bytes(8)) for one in places] == encoded
     for one in encoded:
         for other in encoded:
-            assert (one == other) == place(one).startswith(place(other))
-            assert other.startswith(one) == place(other).startswith(within_place(one))
+            assert (one == other) == encode_place(one).startswith(encode_place(other))
+            assert other.startswith(one) == encode_place(other).startswith(encode_place_prefix(one))
 
 
 async def test_only_keys_and_values_are_taken(port: LocalPort) -> None:

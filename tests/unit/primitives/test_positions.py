@@ -8,16 +8,18 @@ from hypothesis import strategies as st
 
 from quorate.primitives.errors import BadPosition
 from quorate.primitives.handles.handle import Causal, Stale
-from quorate.primitives.handles.watch import Listing, StreamEvent, before
+from quorate.primitives.handles.watch import Listing, StreamEvent, key_before
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.wire.position import WHOLE, Position, mark_of
+from quorate.primitives.wire.position import ALL_EVENTS, Position, make_watermark
 from quorate.primitives.wire.records import Read
 
 CLUSTER = b"c" * 16
 SOME = PrimitiveId(SlotId(7), Revision(9))
 
 MARKS = st.lists(
-    st.builds(mark_of, st.integers(0, (1 << 63) - 1), st.integers(0, WHOLE)), min_size=1, max_size=20
+    st.builds(make_watermark, st.integers(0, (1 << 63) - 1), st.integers(0, ALL_EVENTS)),
+    min_size=1,
+    max_size=20,
 )
 
 
@@ -40,7 +42,7 @@ def test_the_merged_position_covers_both_and_is_the_least(marks: list[int], data
 
 
 def test_part_of_a_revision_is_before_the_whole_of_it() -> None:
-    part, whole = (Position(CLUSTER, SOME, (mark,)) for mark in (mark_of(5, 3), mark_of(5)))
+    part, whole = (Position(CLUSTER, SOME, (mark,)) for mark in (make_watermark(5, 3), make_watermark(5)))
     assert whole.covers(part)
     assert not part.covers(whole)
     assert part.revision(0) == whole.revision(0) == 5
@@ -86,7 +88,7 @@ def test_read_levels_check_their_arguments() -> None:
 
 @given(st.binary(min_size=1, max_size=6))
 def test_the_key_before_another_is_before_it(key: bytes) -> None:
-    assert before(key) < key
+    assert key_before(key) < key
 
 
 def test_an_event_is_passed_on_after_its_key_was_listed() -> None:
@@ -97,10 +99,10 @@ def test_an_event_is_passed_on_after_its_key_was_listed() -> None:
     listing.begin([0, 1])
     assert not listing.has_listed(event(b"a"))
     assert not listing.has_listed(event(b""))
-    assert listing.listed([(b"a", b""), (b"c", b"")], True) == [(b"a", b""), (b"c", b"")]
+    assert listing.accept_page([(b"a", b""), (b"c", b"")], True) == [(b"a", b""), (b"c", b"")]
     assert [listing.has_listed(event(key)) for key in (b"a", b"b", b"c", b"d", b"")] == [1, 1, 1, 0, 1]
     assert not listing.has_listed(event(b"a", 1))
-    listing.listed([], False)
+    listing.accept_page([], False)
     assert listing.has_listed(event(b"z"))
     assert not listing.has_listed(event(b"a", 1))
 
@@ -108,16 +110,16 @@ def test_an_event_is_passed_on_after_its_key_was_listed() -> None:
 def test_a_listing_of_a_prefix_ends_after_it() -> None:
     listing = Listing(b"ab", is_prefix=True)
     listing.begin([3])
-    assert listing.after == before(b"ab") < b"ab"
+    assert listing.after == key_before(b"ab") < b"ab"
     rows = [(b"aa\xff\xff", b""), (b"ab", b""), (b"abc", b"")]
-    assert [key for key, _ in listing.listed(rows, True)] == [b"ab", b"abc"]
+    assert [key for key, _ in listing.accept_page(rows, True)] == [b"ab", b"abc"]
     assert listing.partition == 3
-    listing.listed([(b"ac", b"")], True)
+    listing.accept_page([(b"ac", b"")], True)
     assert listing.partition is None
 
 
 def test_a_listing_of_a_key_ends_with_it() -> None:
     listing = Listing(b"ab", is_prefix=False)
     listing.begin([3])
-    assert [key for key, _ in listing.listed([(b"ab", b""), (b"abc", b"")], True)] == [b"ab"]
+    assert [key for key, _ in listing.accept_page([(b"ab", b""), (b"abc", b"")], True)] == [b"ab"]
     assert listing.partition is None

@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import (
     ENVELOPE_DEPTH_MAX,
-    canonical,
+    canonicalize,
     check_name,
     check_namespace,
     decode_key,
@@ -26,7 +26,7 @@ from quorate.primitives.wire.codec import (
     encode_key,
     encode_value,
     equals,
-    has_order,
+    has_key_order,
     pack,
     read_key,
     read_value,
@@ -104,7 +104,7 @@ def test_but_for_the_order_of_keys_values_are_in_deterministic_form(value: Any) 
     data, sorted_data = encode_value(value), dumps(value, canonical=True)
     assert len(data) == len(sorted_data)
     assert dumps(loads(data), canonical=True) == sorted_data
-    if not has_order(value):
+    if not has_key_order(value):
         assert data == sorted_data
 
 
@@ -120,12 +120,12 @@ def test_values_are_equal_whatever_the_order_of_keys(value: Any, random: Any) ->
     other = encode_value(_shuffled(value, random))
     assert equals(encode_value(value), other)
     assert equals(dumps(value, canonical=True), other)  # which older releases stored
-    assert has_order(value) or encode_value(value) == other
+    assert has_key_order(value) or encode_value(value) == other
 
 
 @given(VALUES)
 def test_the_canonical_form_has_the_keys_of_dicts_in_order(value: Any) -> None:
-    assert canonical(encode_value(value)) == dumps(value, canonical=True)
+    assert canonicalize(encode_value(value)) == dumps(value, canonical=True)
 
 
 @pytest.mark.parametrize(
@@ -143,13 +143,13 @@ def test_the_canonical_form_has_the_keys_of_dicts_in_order(value: Any) -> None:
     ],
 )
 def test_bytes_without_a_canonical_form_stay_as_they_are(data: bytes) -> None:
-    assert canonical(data) == data
+    assert canonicalize(data) == data
 
 
 def test_the_canonical_form_does_not_depend_on_what_a_release_can_decode() -> None:
     """Python reads hour 24 in some versions only. Replicas store digests of the canonical form."""
     day, first, last = b"\xc0\x74" + b"2026-01-01T24:00:00Z", b"\x61a\x01", b"\x61b"
-    assert canonical(b"\xa2" + last + day + first) == b"\xa2" + first + last + day
+    assert canonicalize(b"\xa2" + last + day + first) == b"\xa2" + first + last + day
 
 
 @given(VALUES, VALUES)

@@ -7,7 +7,13 @@ from random import Random
 import pytest
 
 from quorate.primitives.replicated.machine import Table
-from quorate.primitives.types.list.machine_sequence import BLOCK_MAX, BLOCK_MIN, Sequence, Shape, items_of
+from quorate.primitives.types.list.machine_sequence import (
+    BLOCK_MAX,
+    BLOCK_MIN,
+    Sequence,
+    Shape,
+    decode_leaf_items,
+)
 from tests.helpers.local_group import MemoryRows
 
 
@@ -70,7 +76,7 @@ class Model:
     def check(self) -> None:
         assert self.shape.size == len(self.model)
         assert list(self.begin().walk(0)) == self.model
-        kept = [found for _, row in self.rows.scan() for found in items_of(row)]
+        kept = [found for _, row in self.rows.scan() for found in decode_leaf_items(row)]
         assert sorted(kept) == sorted(self.model), "each item is in one block, and no block is forgotten"
 
 

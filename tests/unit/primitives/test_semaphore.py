@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import Code, ConfigMismatch, SessionLost
-from quorate.primitives.replicated.permits import GRANTS_A_REVISION, SLICE_GRANTS
+from quorate.primitives.replicated.permits import GRANTS_PER_REVISION, SLICE_GRANTS
 from quorate.primitives.types.semaphore.handle import PermitCounts, Semaphore, TooFewPermits
 from quorate.primitives.types.semaphore.machine import Op, QueryOp, SemaphoreMachine
 from quorate.primitives.wire.records import U64
@@ -102,7 +102,7 @@ def test_one_release_serves_many_each_with_a_token_of_its_own() -> None:
     assert None not in tokens
     assert sorted(set(tokens), key=str) == sorted(tokens, key=str)
     assert tokens == sorted(tokens, key=lambda token: token or 0)
-    assert SLICE_GRANTS < GRANTS_A_REVISION
+    assert SLICE_GRANTS < GRANTS_PER_REVISION
 
 
 def test_a_request_that_is_withdrawn_lets_smaller_ones_behind_it_pass() -> None:

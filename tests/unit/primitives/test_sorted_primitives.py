@@ -13,7 +13,7 @@ from trio.testing import MockClock
 from quorate.primitives.errors import Code, ConfigMismatch, Deleted, TooLarge
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.replicated import sorted_entries
-from quorate.primitives.replicated.sorted_entries import NUMBER_MAX, numbered
+from quorate.primitives.replicated.sorted_entries import NUMBER_MAX, build_numbered_key
 from quorate.primitives.types.map.machine import Flag, Op
 from quorate.primitives.types.sorted_map.handle import SortedMap
 from quorate.primitives.types.sorted_set.handle import SortedSet
@@ -209,7 +209,7 @@ async def test_appended_keys_are_new_and_in_order(port: LocalPort, partitions: i
     assert made == sorted(set(made)), "no number comes again, even after the map was cleared"
     assert await jobs.append(b"\xff", 0) > b"\xff0"  # type: ignore[operator]  # a prefix of bytes makes bytes
     first = await tags.append("t")
-    taken = [numbered(b"t", number).decode() for number in range(2, 40)]
+    taken = [build_numbered_key(b"t", number).decode() for number in range(2, 40)]
     await tags.add_all(taken)
     then = await tags.append("t")
     assert str(first) < taken[0]
@@ -259,7 +259,7 @@ async def test_a_map_says_when_it_exists_in_another_shape(port: LocalPort) -> No
 def test_a_command_does_the_same_for_a_few_entries_and_for_many(monkeypatch: pytest.MonkeyPatch) -> None:
     """Counts the rows that scans take from the store, while entries at both ends come and go."""
     passed = 0
-    stored = Tables.stored
+    stored = Tables.scan_store
 
     def counted(self: Tables, start: bytes, end: bytes | None, reverse: bool) -> Any:
         nonlocal passed
@@ -267,7 +267,7 @@ def test_a_command_does_the_same_for_a_few_entries_and_for_many(monkeypatch: pyt
             passed += 1
             yield row
 
-    monkeypatch.setattr(Tables, "stored", counted)
+    monkeypatch.setattr(Tables, "scan_store", counted)
     one = OnePrimitive("large", SortedMap.TYPE)
     (who,) = one.sessions(1)
     value = encode_value(0)
@@ -315,4 +315,4 @@ def test_no_number_comes_after_the_last_one() -> None:
     for number in (NUMBER_MAX, NUMBER_MAX):
         answer = one.do(who, append, b"\x03a", number, 0, 0, body=value)
     assert answer.code == Code.CONDITION, "that key is taken"
-    assert one.do(who, append, b"\x03a", 0, 0, 0, body=value).result == numbered(b"\x03a", 1)
+    assert one.do(who, append, b"\x03a", 0, 0, 0, body=value).result == build_numbered_key(b"\x03a", 1)

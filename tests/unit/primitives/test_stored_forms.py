@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from quorate import Check, NotApplied, Step, step
-from quorate.ops.generators.grpc_rules import COMPARES
+from quorate.ops.generators.grpc_rules import COMPARING_METHODS
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 from tests.helpers.local_group import Group
@@ -73,7 +73,7 @@ async def in_transaction(shop: Together, call: Step[Any]) -> Any:
 
 
 def test_the_table_has_all_calls_that_compare() -> None:
-    assert set(COMPARES) <= set(CALLS)
+    assert set(COMPARING_METHODS) <= set(CALLS)
 
 
 @pytest.mark.parametrize("run", [alone, in_transaction])

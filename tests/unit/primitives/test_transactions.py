@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 import quorate
 from quorate import Check, NotApplied, Put, step
 from quorate.primitives import registry
-from quorate.primitives.handles.handle import Taking
+from quorate.primitives.handles.handle import InterruptProtected
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.router.client.openers import Openers
@@ -438,7 +438,7 @@ REFUSED = {
 METHODS = [
     (name, method)
     for name in sorted(quorate.__all__)
-    if inspect.isclass(kind := getattr(quorate, name)) and issubclass(kind, Taking)
+    if inspect.isclass(kind := getattr(quorate, name)) and issubclass(kind, InterruptProtected)
     for method, _ in inspect.getmembers(kind, inspect.iscoroutinefunction)
     if not method.startswith("_") and (name == "Map" or method not in ("exists", "delete", "position"))
 ]
@@ -550,6 +550,10 @@ async def test_a_lease_shows_the_key_and_the_name_apart(shop: Shop) -> None:
 @pytest.mark.parametrize("name", ["lock", "read_write_lock", "semaphore", "election"])
 def test_only_checks_may_share_a_revision_with_a_grant(name: str) -> None:
     """Any other command may grant to a waiter, which would get the same fencing token."""
-    described = OPERATIONS[registry.handle(name).TYPE]
-    repeatable = {operation.name for op, operation in described.commands.items() if not described.is_once(op)}
+    described = OPERATIONS[registry.load_handle_class(name).TYPE]
+    repeatable = {
+        operation.name
+        for op, operation in described.commands.items()
+        if not described.is_once_per_transaction(op)
+    }
     assert repeatable == {"CHECK"}

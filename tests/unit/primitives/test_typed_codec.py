@@ -29,7 +29,7 @@ from typing_extensions import TypeAliasType
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
 from quorate.primitives.wire.codec import (
-    canonical,
+    canonicalize,
     check_name,
     decode_value,
     encode_exact_key,
@@ -396,8 +396,8 @@ def test_sets_and_dicts_match_whatever_their_order(parts: list[Any], chance: Any
     codec = codec_of(tuple[set[int | str | None], dict[str, int]])
     shuffled = chance.sample(parts, len(parts))
     one, other = ((set(order), dict.fromkeys(map(repr, order), 1)) for order in (parts, shuffled))
-    assert codec.matcher(codec.encode(one))(codec.encode(other))
-    assert canonical(codec.encode_normal(one)) == canonical(codec.encode_normal(other))
+    assert codec.make_matcher(codec.encode(one))(codec.encode(other))
+    assert canonicalize(codec.encode_normal(one)) == canonicalize(codec.encode_normal(other))
     assert list(codec.read(codec.encode_normal(other))[1]) == list(other[1])
     assert codec.read(codec.encode(one)) == one
 
@@ -416,8 +416,8 @@ def test_sets_and_dicts_match_whatever_their_order(parts: list[Any], chance: Any
 )
 def test_the_forms_of_one_value_compare_as_equal(kind: Any, one: Any, equal: Any, other: Any) -> None:
     codec = codec_of(kind)
-    matches = codec.matcher(codec.encode(one))
-    assert codec.has_forms(one)
+    matches = codec.make_matcher(codec.encode(one))
+    assert codec.has_other_encodings(one)
     assert (matches(codec.encode(equal)), matches(codec.encode(other))) == (True, False)
     assert codec.encode_normal(one) == codec.encode_normal(equal) != codec.encode_normal(other)
     assert codec.read(codec.encode_normal(one)) == one
@@ -440,7 +440,7 @@ class Names(list[Any]):
 )
 def test_without_a_type_a_subclass_counts_as_what_it_is(value: Any, plain: Any) -> None:
     assert PLAIN.encode(value) == encode_value(plain)
-    assert PLAIN.has_forms(value) == PLAIN.has_forms(plain)
+    assert PLAIN.has_other_encodings(value) == PLAIN.has_other_encodings(plain)
     if isinstance(plain, str | int):
         assert encode_key(value) == encode_key(plain)
     if isinstance(plain, str):

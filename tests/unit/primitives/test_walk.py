@@ -7,7 +7,7 @@ import trio
 
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import LINEARIZABLE
-from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.pages import encode_page
@@ -32,7 +32,7 @@ class Port:
 
 async def walked(port, most=None):
     ref = Reference("", "x", 0, None, None)
-    walk = Walk(port, ref, 0, lambda key, row: key, values=False, read=LINEARIZABLE, most=most)
+    walk = PartitionScan(port, ref, 0, lambda key, row: key, values=False, read=LINEARIZABLE, most=most)
     return [key async for key in walk]
 
 

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL_OF_GIVING_WAY
+from quorate.primitives.levels import LEVEL_OF_REQUEUE_AT_END
 from quorate.primitives.types.work_queue.machine import INFO, Op, QueryOp
 from quorate.primitives.types.work_queue.machine_tasks import LOST_MAX, TURNS_MAX
 from tests.helpers.chance import SEED, TIMES
@@ -36,7 +36,7 @@ def test_all_tasks_get_a_turn_however_they_fail(way, turns):
 
 
 @pytest.mark.parametrize(
-    ("way", "level"), [("at once", LEVEL_OF_GIVING_WAY), ("pause", LEVEL_OF_GIVING_WAY - 1)]
+    ("way", "level"), [("at once", LEVEL_OF_REQUEUE_AT_END), ("pause", LEVEL_OF_REQUEUE_AT_END - 1)]
 )
 def test_a_task_keeps_its_place_without_a_pause_and_below_the_level(way, level):
     one = OneWorkQueue()

@@ -210,13 +210,13 @@ def test_batching_keeps_the_order_of_calls(steps: list[tuple[str, int]]) -> None
                 _check(record)
         elif value < len(pairs):
             for of, one in zip((batches, single), pairs[value], strict=True):
-                if what == "settle" and one.sequence and not one.answered:
+                if what == "settle" and one.sequence and not one.is_answered:
                     of.settle(one)
                 elif what == "off" and one.queue is not None:
                     of.waiting.cancel(one)
                 elif what == "off":
                     one.is_cancelled = True
-        assert batches.acknowledgement() == single.acknowledgement()
+        assert batches.build_acknowledgement() == single.build_acknowledgement()
 
 
 def _check(record: list[Call]) -> None:
@@ -224,6 +224,6 @@ def _check(record: list[Call]) -> None:
         return
     assert len(record) <= BATCH_COMMANDS_MAX
     assert sum(one.size for one in record) <= BATCH_BYTES_MAX
-    assert not any(one.deferred or one.is_cancelled or one.answered for one in record)
+    assert not any(one.deferred or one.is_cancelled or one.is_answered for one in record)
     assert len({(one.op, one.partition, one.primitive, one.type) for one in record}) == 1
     assert all(after.sequence == before.sequence + 1 for before, after in pairwise(record))

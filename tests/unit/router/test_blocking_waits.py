@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from quorate.router.blocking.waits import reached
+from quorate.router.blocking.waits import wait_interruptibly
 
 pytestmark = pytest.mark.usefixtures("interrupts_heeded")
 
@@ -23,7 +23,7 @@ def test_an_interrupt_that_another_thread_receives_ends_a_wait(limit: float | No
         return never.wait(seconds)
 
     with pytest.raises(KeyboardInterrupt):
-        reached(wait, limit)
+        wait_interruptibly(wait, limit)
 
 
 @pytest.mark.parametrize("limit", [0.0, 0.3, 1.0, 2.5])
@@ -37,12 +37,12 @@ def test_the_parts_of_a_wait_are_as_long_as_its_limit(limit: float, monkeypatch:
         return False
 
     monkeypatch.setattr("quorate.router.blocking.waits.steady_seconds", lambda: now)
-    assert not reached(wait, limit)
+    assert not wait_interruptibly(wait, limit)
     assert sum(parts) == pytest.approx(limit)
     assert max(parts) <= 1.0
 
 
 def test_a_wait_ends_when_it_is_reached() -> None:
     answers = iter([False, False, True])
-    assert reached(lambda _: next(answers), None)
-    assert reached(lambda _: True, 0.0)
+    assert wait_interruptibly(lambda _: next(answers), None)
+    assert wait_interruptibly(lambda _: True, 0.0)

@@ -12,7 +12,7 @@ from quorate.primitives.errors import Code, Overloaded, Unavailable
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import Answer
-from quorate.router.client.admin import ASKED_AT_ONCE, Administrator
+from quorate.router.client.admin import CONCURRENT_GROUPS_MAX, Administrator
 from quorate.router.client.trio_driver import TrioDriver
 
 TICK_S = 0.05
@@ -80,7 +80,7 @@ async def test_more_groups_than_a_node_accepts_requests_for_are_all_reported_in_
         {"group": 3, "error": "the group's leader does not answer"}
     ]
     assert node.refused
-    assert node.open_most <= ASKED_AT_ONCE
+    assert node.open_most <= CONCURRENT_GROUPS_MAX
 
 
 async def test_cancelling_an_admin_call_cancels_its_requests(autojump_clock: trio.testing.MockClock) -> None:

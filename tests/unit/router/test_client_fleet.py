@@ -11,7 +11,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.router.client.fleet import MANY_CLIENTS, current_fleet
+from quorate.router.client.fleet import SHARED_READER_CLIENTS_MIN, current_fleet
 from quorate.router.client.timers import Timers
 from quorate.router.links.poller import SYSTEM_EPOLL, Readers, SelectorEpoll
 from tests.helpers.router_model import ModelCluster
@@ -46,8 +46,8 @@ class Member:
 async def fleet_at(url):
     """The first member runs the shared tasks, and the last two use the shared reader."""
     async with trio.open_nursery() as nursery:
-        members = [await nursery.start(Member().run, url) for _ in range(MANY_CLIENTS + 1)]
-        assert current_fleet().readers()._watching
+        members = [await nursery.start(Member().run, url) for _ in range(SHARED_READER_CLIENTS_MIN + 1)]
+        assert current_fleet().readers()._callbacks
         yield members
         nursery.cancel_scope.cancel()
 

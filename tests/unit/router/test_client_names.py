@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import Code, Overloaded, ProtocolError, Unavailable
-from quorate.primitives.host.partitions.catalog import Listed, encode_listed
+from quorate.primitives.host.partitions.catalog import ListingEntry, encode_listing_page
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import Revision, SlotId
 from quorate.primitives.wire.records import Answer
@@ -43,7 +43,7 @@ class Groups:
         self.core = SimpleNamespace(
             shard_map=Map(1, 1, 1, 2, 2, 2),
             cancel=lambda *_: None,
-            catalog=SimpleNamespace(map=lambda _: None, names=self.names),
+            catalog=SimpleNamespace(map=lambda _: None, names=self.list_names),
             node_requests=SimpleNamespace(shard_map=lambda everywhere: None, admin=self.admin),
         )
 
@@ -55,15 +55,17 @@ class Groups:
     def slots(self, group: int) -> list[int]:
         return [slot for slot, owner in enumerate(self.core.shard_map.owners) if owner == group]
 
-    def names(self, _: int, group: int, space: str, prefix: str, after: str, type: int) -> Callable[[], Any]:
+    def list_names(
+        self, _: int, group: int, space: str, prefix: str, after: str, type: int
+    ) -> Callable[[], Any]:
         assert group in self.core.shard_map.groups, "a group that is gone never answers"
 
         def page() -> bytes | None:
             if group not in self.core.shard_map.groups:
                 return None
             names = [name for slot in self.slots(group) if (name := f"n{slot}") > after]
-            rows = [Listed(name, SlotId(0), Revision(1), 1, 0) for name in names[:1]]
-            return encode_listed(rows, names[0] if names[1:] else "")
+            rows = [ListingEntry(name, SlotId(0), Revision(1), 1, 0) for name in names[:1]]
+            return encode_listing_page(rows, names[0] if names[1:] else "")
 
         return page
 
@@ -96,7 +98,7 @@ MOVES = [Map(1, 1, 1, 1, 1, 1), Map(2, 2, 2, 2, 2, 2), Map(2, 2, 3, 1, 1, 1)]
 
 
 async def namespaces(groups: Groups) -> list[tuple[str, int]]:
-    return [one async for one in Namespaces(cast(ClientDriver, groups)).listed()]
+    return [one async for one in Namespaces(cast(ClientDriver, groups)).list_namespaces()]
 
 
 @pytest.mark.parametrize("moved", MOVES)
@@ -105,7 +107,9 @@ async def test_every_name_is_listed_whenever_slots_move_or_a_group_is_removed(
 ) -> None:
     for moment in range(1, 7):
         catalog = Catalog(cast(ClientDriver, Groups({moment: moved})))
-        assert [one.name async for one in catalog.names("", "", None)] == [f"n{slot}" for slot in range(6)]
+        assert [one.name async for one in catalog.list_primitives("", "", None)] == [
+            f"n{slot}" for slot in range(6)
+        ]
 
 
 @pytest.mark.parametrize(

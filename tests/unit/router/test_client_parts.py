@@ -6,11 +6,11 @@ import anyio
 import pytest
 
 import quorate
-from quorate.router.client.driver import QUERIES_A_PART
+from quorate.router.client.driver import QUERIES_PER_FLUSH
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving
 
-CALLERS = 3 * QUERIES_A_PART + 10
+CALLERS = 3 * QUERIES_PER_FLUSH + 10
 pytestmark = pytest.mark.parametrize("loop", ["trio", "asyncio"])
 
 
@@ -49,7 +49,7 @@ def test_many_queries_leave_in_parts_and_each_gets_its_own_answer(loop):
     # A timer that is due at that very moment makes a part wait for the next one.
     runs = [anyio.run(sends_during_one_pass, read, backend=loop) for _ in range(3)]
     assert all(results == {key: -key for key in range(CALLERS)} for results, _ in runs)
-    assert [QUERIES_A_PART * part for part in (1, 2, 3)] in [sends[:3] for _, sends in runs]
+    assert [QUERIES_PER_FLUSH * part for part in (1, 2, 3)] in [sends[:3] for _, sends in runs]
 
 
 def test_queries_wait_with_a_command_of_the_same_pass(loop):

@@ -11,7 +11,7 @@ from quorate.primitives.types.map.machine import MapMachine, Op
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.records import Answer, Type
 from quorate.router.session.calls import Call, CallKind
-from quorate.router.session.leasing.pins import pins_lease
+from quorate.router.session.leasing.pins import must_pin_lease
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ from quorate.router.session.leasing.pins import pins_lease
 def test_a_refusal_pins_only_if_an_earlier_copy_may_have_left_something(type, op, deferred, may_leave):
     call, refusal = Call(CallKind.COMMAND, type, op, b"", b""), Answer(Code.DENIED, 0, b"")
     call.deferred, call.sends = deferred, 1
-    assert not pins_lease(call, refusal)
+    assert not must_pin_lease(call, refusal)
     call.sends = 2
-    assert pins_lease(call, refusal) == may_leave
-    assert not pins_lease(call, Answer(Code.SESSION_LOST, 0, b""))
+    assert must_pin_lease(call, refusal) == may_leave
+    assert not must_pin_lease(call, Answer(Code.SESSION_LOST, 0, b""))

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from quorate.primitives.errors import Code, Overloaded, hinted_ms, with_hint
+from quorate.primitives.errors import Code, Overloaded, add_retry_hint, parse_retry_hint_ms
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import SessionContext, error_of
 from quorate.router.session.delivery.registrations import Pace
@@ -14,7 +14,7 @@ from quorate.router.session.settings import SessionSettings
 
 
 def test_an_error_tells_how_long_to_wait() -> None:
-    error = error_of(Answer(Code.OVERLOADED, 0, with_hint("the queue is full", 250).encode()))
+    error = error_of(Answer(Code.OVERLOADED, 0, add_retry_hint("the queue is full", 250).encode()))
     assert isinstance(error, Overloaded)
     assert (str(error), error.retry_after) == ("the queue is full; try again in 250 ms", 0.25)
     assert Overloaded("the queue is full").retry_after is None
@@ -22,7 +22,7 @@ def test_an_error_tells_how_long_to_wait() -> None:
 
 @pytest.mark.parametrize("text", ["", "try again", "; try again in x ms", "; try again in 5 ms later"])
 def test_other_texts_have_no_hint(text: str) -> None:
-    assert hinted_ms(text) == 0
+    assert parse_retry_hint_ms(text) == 0
 
 
 def test_clients_wait_at_least_as_long_as_they_are_told_and_return_at_different_times() -> None:

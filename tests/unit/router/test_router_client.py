@@ -187,14 +187,14 @@ async def test_a_grant_that_arrives_as_its_call_is_cancelled_is_given_back(
     monkeypatch: pytest.MonkeyPatch, waits: bool
 ) -> None:
     async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
-        lock, scopes, received = client.lock("l"), list[anyio.CancelScope](), SessionCore.received
+        lock, scopes, received = client.lock("l"), list[anyio.CancelScope](), SessionCore.on_received
 
         def cancelled_just_before(core: SessionCore, now_ms: int, connection: int, data: bytes) -> None:
             for scope in scopes:
                 scope.cancel()
             received(core, now_ms, connection, data)
 
-        monkeypatch.setattr(SessionCore, "received", cancelled_just_before)
+        monkeypatch.setattr(SessionCore, "on_received", cancelled_just_before)
         # An answer ends this, so that the next one arrives as above.
         await (await lock.acquire()).release()
         with anyio.CancelScope() as scope:
@@ -325,10 +325,10 @@ async def test_keepalives_hold_a_lock_for_longer_than_the_sessions_timeout(
 async def test_a_block_makes_the_client_check_its_clock_each_second_in_case_the_host_sleeps() -> None:
     async with serving(ModelCluster()) as server, quorate.connect(server.url, session_timeout=600) as client:
         driver, grant = client.driver, await client.lock("l").acquire()
-        await until(lambda: driver._armed_for_ms == UNGUARDED_SLEEP_MS_MAX)
+        await until(lambda: driver._timer_sleep_max_ms == UNGUARDED_SLEEP_MS_MAX)
         async with grant:
-            await until(lambda: driver._armed_for_ms == SLEEP_MS_MAX)
-            assert driver._armed_ms <= boottime_ms() + SLEEP_MS_MAX
+            await until(lambda: driver._timer_sleep_max_ms == SLEEP_MS_MAX)
+            assert driver._timer_deadline_ms <= boottime_ms() + SLEEP_MS_MAX
 
 
 @both_loops

@@ -37,10 +37,10 @@ WELCOME = Welcome(VERSION, b"c" * 16, 3, b"b" * 16, 7)
 def greeted() -> tuple[Connection, Connection]:
     """The two ends of a connection after the handshake."""
     client, node = Connection(Role.CLIENT), Connection(Role.NODE)
-    ((kind, payload),) = node.receive(client.sending(encode_hello("me")))
+    ((kind, payload),) = node.receive(client.prepare_send(encode_hello("me")))
     assert kind == FrameKind.HELLO
     assert decode_hello(payload).name == "me"
-    ((kind, payload),) = client.receive(node.sending(encode_welcome(WELCOME)))
+    ((kind, payload),) = client.receive(node.prepare_send(encode_welcome(WELCOME)))
     assert kind == FrameKind.WELCOME
     assert decode_welcome(payload) == WELCOME
     return client, node
@@ -49,10 +49,10 @@ def greeted() -> tuple[Connection, Connection]:
 def test_both_ends_go_through_the_same_states() -> None:
     client, node = greeted()
     assert client.state is node.state is State.OPEN
-    list(client.receive(node.sending(encode_control(FrameKind.GOODBYE, ["stopping"]))))
+    list(client.receive(node.prepare_send(encode_control(FrameKind.GOODBYE, ["stopping"]))))
     assert client.state is node.state is State.LEAVING
-    list(node.receive(client.sending(encode_requests([(1, 1, b"x")]))))
-    list(client.receive(node.sending(encode_refused("x", "y"))))
+    list(node.receive(client.prepare_send(encode_requests([(1, 1, b"x")]))))
+    list(client.receive(node.prepare_send(encode_refused("x", "y"))))
     assert client.state is node.state is State.CLOSED
 
 
@@ -73,7 +73,7 @@ def test_a_forbidden_frame_is_a_local_error_for_its_sender_and_a_protocol_error_
         sender = Connection(role)
         sender.state = state
         with pytest.raises(LocalProtocolError):
-            sender.sending(encode_frame(kind, b""))
+            sender.prepare_send(encode_frame(kind, b""))
         receiver = Connection(Role.CLIENT if role is Role.NODE else Role.NODE)
         receiver.state = state
         with pytest.raises(ProtocolError):
@@ -98,7 +98,7 @@ def test_frames_behind_a_hello_are_read_after_the_welcome() -> None:
     for kind, _ in node.receive(encode_hello("me") + encode_frame(FrameKind.OPS, bytes(8000))):
         kinds.append(kind)
         if kind == FrameKind.HELLO:
-            node.sending(encode_welcome(WELCOME))
+            node.prepare_send(encode_welcome(WELCOME))
     assert kinds == [FrameKind.HELLO, FrameKind.OPS]
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.ops.cli import exits
 from quorate.primitives.errors import Code, OutcomeUnknown, PermissionDenied, QuotaExceeded, Retry
-from quorate.primitives.handles.lasting import is_passing
+from quorate.primitives.handles.lasting import is_transient
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.election.machine import ElectionMachine
 from quorate.primitives.types.lock.machine import Op as LockOp
@@ -14,8 +14,8 @@ from quorate.primitives.types.map.machine import Op as MapOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import Kind, SessionOp, Type, decode_command, encode_answer
 from quorate.router.session.calls import Call, CallKind
-from quorate.router.session.denials import CHANGE_MS, DeniedLate, FinalDenial
-from quorate.shards.frontends.api.errors import described
+from quorate.router.session.denials import CREDENTIAL_WAIT_MS, DeniedLate, FinalDenial
+from quorate.shards.frontends.api.errors import describe_error
 from quorate.shards.frontends.etcd.wire.refusals import failure_of
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
@@ -65,7 +65,7 @@ def test_a_new_token_in_the_file_ends_no_watch_no_lock_and_no_call_that_waits() 
         secured.revoke(new)
         calls = [driver.command(counter("a"), CounterOp.ADD, [1]) for _ in range(50)]
         driver.wait(*calls, limit_ms=3000)
-        driver.pass_ms(10 * CHANGE_MS)
+        driver.pass_ms(10 * CREDENTIAL_WAIT_MS)
     assert number(driver, counter("a")) == 101
     key = encode_key("k")
     driver.wait(driver.command(users, MapOp.PUT, [key], encode_value(1), key=key))
@@ -82,14 +82,14 @@ def test_without_a_valid_token_calls_wait_for_the_stated_time_and_the_error_name
     secured = Secured()
     driver = secured.driver
     driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))
-    driver.pass_ms(30 * CHANGE_MS)
+    driver.pass_ms(30 * CREDENTIAL_WAIT_MS)
     secured.file, begun_ms = content, driver.now_ms
     secured.revoke("new")
     driver.run(lambda: driver.core.denied is not None)
-    assert CHANGE_MS <= driver.now_ms - begun_ms < CHANGE_MS + 1500
+    assert CREDENTIAL_WAIT_MS <= driver.now_ms - begun_ms < CREDENTIAL_WAIT_MS + 1500
     assert f"read from {FILE}, which had nothing valid for 3 s" in str(driver.core.denied)
-    assert is_passing(driver.core.denied)
-    assert not is_passing(PermissionDenied("no right"))
+    assert is_transient(driver.core.denied)
+    assert not is_transient(PermissionDenied("no right"))
     driver.core.denied = None
     secured.file = "new"
     driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))
@@ -152,7 +152,7 @@ def test_a_denial_says_if_its_call_may_have_taken_effect(code: int, is_deferred:
 
 def test_every_port_says_that_a_late_denial_is_ambiguous() -> None:
     error = DeniedLate("why")
-    assert described(error).items() >= {"kind": "PermissionDenied", "retry": Retry.AMBIGUOUS}.items()
+    assert describe_error(error).items() >= {"kind": "PermissionDenied", "retry": Retry.AMBIGUOUS}.items()
     assert failure_of(error).code == Status.UNAVAILABLE
     assert next(code for kind, code in exits._CODES if isinstance(error, kind)) == exits.UNKNOWN
 

@@ -67,7 +67,9 @@ def test_an_interrupt_does_not_lose_what_a_call_took(monkeypatch: pytest.MonkeyP
     async def main() -> None:
         async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
             await client.queue("q").offer("first")
-            monkeypatch.setattr(queue.Queue, "_taken", interrupting(queue.Queue._taken))
+            monkeypatch.setattr(
+                queue.Queue, "_decode_taken_element", interrupting(queue.Queue._decode_taken_element)
+            )
             taken = []
             with pytest.raises(KeyboardInterrupt):
                 taken.append(await client.queue("q").take())

@@ -245,9 +245,9 @@ def test_a_reply_without_slots_ends_no_registration_of_a_client_that_follows_slo
     driver.wait(driver.command(counter("c"), CounterOp.ADD, [1]))
     groups = driver.core.groups
     own, keepalives = groups[GroupId(1)].own, Keepalives(driver.core.session_id, driver.core.settings)
-    assert not keepalives.replied(driver.now_ms, [1, [], [[1, own.number]]], groups, {}, follows=True)
+    assert not keepalives.on_reply(driver.now_ms, [1, [], [[1, own.number]]], groups, {}, follows=True)
     assert own.state is RegistrationState.READY
-    assert keepalives.replied(driver.now_ms, [1, [], [[1, own.number]]], groups, {})
+    assert keepalives.on_reply(driver.now_ms, [1, [], [[1, own.number]]], groups, {})
     assert own.state is RegistrationState.LAPSED
 
 
@@ -261,11 +261,11 @@ def test_a_keepalive_reply_confirms_only_the_leases_it_names() -> None:
     keepalives = Keepalives(core.session_id, settings)
     for group in groups.values():
         group.own.keepalive_ms = sent
-    frames = list(keepalives.due(sent, groups, 1, core._connections))
+    frames = list(keepalives.take_due(sent, groups, 1, core._connections))
     assert len(frames) == 1, "one frame for the one node in reach"
     [number, _, asked], _ = decode_control(frames[0][1][HEADER_BYTES:])
     assert [group for group, _, _, _ in asked] == list(groups)
     for at, (group, session, slot, _) in enumerate(asked):
-        keepalives.replied(sent + 10, [number, [[group, session, 1, slot]], []], groups, {})
+        keepalives.on_reply(sent + 10, [number, [[group, session, 1, slot]], []], groups, {})
         confirmed = [groups[GroupId(other)].own.lease.confirmed_ms == sent for other, *_ in asked]
         assert confirmed == [other <= at for other in range(len(asked))]

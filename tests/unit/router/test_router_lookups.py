@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code, PermissionDenied, ProtocolError, QuotaExceeded
-from quorate.primitives.host.partitions.catalog import CatalogOp, Found, encode_found
+from quorate.primitives.host.partitions.catalog import CatalogEntry, CatalogOp, encode_catalog_entry
 from quorate.primitives.types.counter.machine import Op
 from quorate.primitives.wire.records import Kind, Type, decode_command, decode_query, encode_answer
 from tests.helpers.router_driver import MAP, Driver, counter, number
@@ -72,7 +72,9 @@ def test_a_quota_of_names_refuses_only_a_new_name() -> None:
 
 
 def test_a_write_does_not_go_to_a_primitive_that_is_being_deleted() -> None:
-    driver, asked = new_client({LOOKUP: Code.OK}, encode_found(Found(1, MAP, 4, b"", deleting=True)))
+    driver, asked = new_client(
+        {LOOKUP: Code.OK}, encode_catalog_entry(CatalogEntry(1, MAP, 4, b"", deleting=True))
+    )
     add(driver, "reused")
     assert asked == [LOOKUP, CREATE]
     assert number(driver, counter("reused")) == 1

@@ -105,7 +105,7 @@ async def test_closing_wakes_waiting_tasks_at_both_ends(autojump_clock: trio.tes
 
     async def drained() -> None:
         far.send(b"never taken")
-        await far.drained()
+        await far.wait_drained()
         ended.append("drained")
 
     async with trio.open_nursery() as nursery:
@@ -123,7 +123,7 @@ async def test_drained_returns_once_all_was_taken(autojump_clock: trio.testing.M
     for _ in range(3):
         near.send(bytes(RECEIVE_BYTES))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(near.drained)
+        nursery.start_soon(near.wait_drained)
         for left in (2, 1, 0):
             await far.receive()
             assert near.queued_bytes == left * RECEIVE_BYTES
@@ -134,7 +134,7 @@ async def test_drained_returns_once_all_was_taken(autojump_clock: trio.testing.M
 async def test_finishing_delivers_queued_data_first(autojump_clock: trio.testing.MockClock) -> None:
     near, far = memory_pair()
     near.send(b"last words")
-    near.finish()
+    near.mark_restore_done()
     assert not near.send(b"too late")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(near.run)

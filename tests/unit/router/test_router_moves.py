@@ -22,7 +22,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.primitives.wire.records import Command
 from quorate.router.session.calls import Call
-from quorate.router.session.delivery.former_moves import MOVED_KEPT_MAX
+from quorate.router.session.delivery.former_moves import MOVED_SLOTS_KEPT_MAX
 from quorate.router.session.leasing.leases import SlotLease
 from quorate.router.session.network.connections import REFRESH_MS
 from quorate.router.session.settings import SessionSettings
@@ -348,13 +348,13 @@ def test_a_client_keeps_its_lock_when_more_slots_leave_and_return_than_it_keeps_
     cluster = MovingCluster(groups=2, cells=4)
     cluster.moving[GroupId(2)].revision = 100_000  # The groups give different session numbers.
     driver = Driver(cluster, settings=SHORT)
-    ref, counters = lock("l"), [counter(f"c{at}") for at in range(5 * MOVED_KEPT_MAX)]
+    ref, counters = lock("l"), [counter(f"c{at}") for at in range(5 * MOVED_SLOTS_KEPT_MAX)]
     _, lease = acquired(driver, ref)
     driver.wait(*(add(driver, at) for at in counters))
     home = cell_of(driver, ref).owner
     cell = next(one for one in cluster.cells if one.owner is home and one is not cell_of(driver, ref))
     moved = [at for at in counters if cell_of(driver, at) is cell]
-    assert len({at.primitive.slot for at in moved}) > MOVED_KEPT_MAX
+    assert len({at.primitive.slot for at in moved}) > MOVED_SLOTS_KEPT_MAX
     cluster.move(cell, 3 - home.id)
     driver.wait(add(driver, moved[0]))
     driver.pass_ms(3 * SHORT.timeout_ms)

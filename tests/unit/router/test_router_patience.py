@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.router.session.settings import PATIENCE_MS, SessionSettings
+from quorate.router.session.settings import KEEPALIVE_DELAY_MS, SessionSettings
 from tests.helpers.router_driver import Driver, idle_holder
 from tests.helpers.router_model import ModelCluster
 
@@ -19,7 +19,7 @@ class Held(Driver):
 @pytest.mark.parametrize("timeout_ms", [1000, 5900, 6000, 10_000, 60_000])
 def test_a_held_keepalive_leaves_a_lease_no_shorter_than_a_prompt_one(timeout_ms):
     settings = SessionSettings(timeout_ms=timeout_ms)
-    for start_ms in range(0, PATIENCE_MS, 40):
+    for start_ms in range(0, KEEPALIVE_DELAY_MS, 40):
         driver = Held(ModelCluster(), settings=settings, delay_ms=(0, 0))
         driver.pass_ms(start_ms)
         lease, _ = idle_holder(driver)
@@ -27,7 +27,7 @@ def test_a_held_keepalive_leaves_a_lease_no_shorter_than_a_prompt_one(timeout_ms
             confirmed_ms = lease.confirmed_ms
             driver.step()
             assert driver.now_ms - confirmed_ms <= settings.keepalive_ms
-        assert driver.cluster.patiences[-1] == (PATIENCE_MS if timeout_ms >= 6000 else 0)
+        assert driver.cluster.patiences[-1] == (KEEPALIVE_DELAY_MS if timeout_ms >= 6000 else 0)
 
 
 def test_clients_that_were_confirmed_together_ask_together_next_time():
@@ -46,11 +46,11 @@ def test_a_keepalive_after_a_fault_does_not_wait(fault):
     driver = Driver(ModelCluster())
     lease, node = idle_holder(driver)
     driver.pass_ms(4000)
-    assert driver.cluster.patiences == [PATIENCE_MS]
+    assert driver.cluster.patiences == [KEEPALIVE_DELAY_MS]
     if fault == "lost connection":
         driver.cut()
     else:
         driver.deaf.add(node)
         driver.cluster.lead(lease.group, node % 3 + 1)
     driver.pass_ms(8000)
-    assert driver.cluster.patiences[1:3] == [0, PATIENCE_MS]
+    assert driver.cluster.patiences[1:3] == [0, KEEPALIVE_DELAY_MS]

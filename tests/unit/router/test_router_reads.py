@@ -105,7 +105,7 @@ def test_a_session_that_follows_another_reads_nothing_older(level: ReadLevel) ->
     earlier.wait(*(earlier.command(ref, Op.PUT, [key], b"\2", key=key) for key in keys))
     for seed in range(1, 5):
         later, ref = Driver(cluster, seed=seed, addresses=("node1:1", "node2:1", "node3:1")), spread_map("m")
-        later.core.follow_another()
+        later.core.mark_as_successor()
         for key in keys:
             (answer,) = later.wait(later.query(ref, QueryOp.GET, [key], key=key, read=level))
             assert answer is not None

@@ -28,7 +28,7 @@ from quorate.primitives.types.queue.machine import QueryOp as QueueQuery
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
 from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
-from quorate.router.client.holds import ATTENDED_A_SLOT_MAX
+from quorate.router.client.holds import ATTENDED_PER_SLOT_MAX
 from quorate.router.session.delivery.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
@@ -441,7 +441,7 @@ def test_calls_that_do_not_wait_take_no_room_of_those_that_do() -> None:
 
 def test_the_limits_leave_room_for_the_withdrawal_of_all_calls_that_may_wait() -> None:
     settings = SessionSettings()
-    assert settings.deferred_max + ATTENDED_A_SLOT_MAX + 2 * settings.window < ANSWERS_STORED_MAX
+    assert settings.deferred_max + ATTENDED_PER_SLOT_MAX + 2 * settings.window < ANSWERS_STORED_MAX
 
 
 def test_below_level_12_too_many_waiting_calls_are_refused_with_the_remedy() -> None:
@@ -499,8 +499,8 @@ def test_waiting_calls_fail_if_every_address_speaks_another_protocol() -> None:
     question = driver.core.node_requests.status(with_hashes=False)
     out = driver.core.poll(driver.now_ms)
     ((connection, address),) = out.dial
-    driver.core.connected(driver.now_ms, connection)
-    driver.core.received(driver.now_ms, connection, b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    driver.core.on_connected(driver.now_ms, connection)
+    driver.core.on_received(driver.now_ms, connection, b"HTTP/1.1 400 Bad Request\r\n\r\n")
     out = driver.core.poll(driver.now_ms)
     assert out.close == [connection]
     assert isinstance(call.error, ProtocolError)
@@ -524,10 +524,10 @@ def test_a_node_without_a_common_version_is_an_error_that_names_both_ranges(
     driver = Driver(ModelCluster())
     call = driver.command(counter("c"), CounterOp.ADD, [1])
     ((connection, address),) = driver.core.poll(driver.now_ms).dial
-    driver.core.connected(driver.now_ms, connection)
+    driver.core.on_connected(driver.now_ms, connection)
     driver.core.poll(driver.now_ms)
     welcome = Welcome(3, bytes(16), 1, bytes(16), 1, capabilities)
-    driver.core.received(driver.now_ms, connection, encode_welcome(welcome))
+    driver.core.on_received(driver.now_ms, connection, encode_welcome(welcome))
     assert driver.core.poll(driver.now_ms).close == [connection]
     assert str(call.error) == f"{address} cannot serve this client: {text}"
 

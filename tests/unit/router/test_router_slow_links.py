@@ -34,7 +34,7 @@ class SlowDriver(Driver):
         self.free_ms: dict[int, int] = {}
         self.delivered: Counter[int] = Counter()
         if sees_progress:
-            self.core.delivered = self.delivered.__getitem__
+            self.core.get_acked_bytes = self.delivered.__getitem__
         self.ref = spread_map("m")
         self.wait(self.put(0))
 
@@ -134,7 +134,7 @@ def test_a_late_confirmation_of_the_lease_repeats_no_large_value() -> None:
     lease = group.own.lease
     assert lease is not None
     lease.confirmed_ms -= driver.core.settings.timeout_ms * 6 // 10
-    assert lease.suspends_ms() < driver.now_ms
+    assert lease.suspension_time_ms() < driver.now_ms
     assert not group.is_stalled(driver.now_ms)
 
 

@@ -8,7 +8,7 @@ import pytest
 from quorate.primitives.handles.handle import SEQUENTIAL
 from quorate.primitives.types.counter.machine import Op, QueryOp
 from quorate.router.session.network.connections import REFRESH_MS
-from quorate.router.session.reads import PATIENCE_MS
+from quorate.router.session.reads import REPLICA_TIMEOUT_MS
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.router_driver import Driver, counter, number
 from tests.helpers.router_model import ModelCluster
@@ -45,7 +45,7 @@ def test_a_session_rests_after_a_refused_query_is_cancelled() -> None:
     call = driver.query(counter("c"), QueryOp.GET, [])
     driver.poll()
     call.forget_request()
-    driver.core.groups[call.group].slot_refused(driver.now_ms, call)
+    driver.core.groups[call.group].on_slot_refused(driver.now_ms, call)
     driver.core.cancel(driver.now_ms, call)
     driver.pass_ms(5000)
     assert number(driver, counter("c")) == 1
@@ -60,7 +60,7 @@ def test_a_session_rests_while_the_answer_of_a_replica_waits_for_a_watch() -> No
     driver.command(counter("c"), Op.ADD, [1])
     driver.pass_ms(50)
     call = driver.query(counter("c"), QueryOp.GET, [], read=SEQUENTIAL)
-    driver.pass_ms(2 * PATIENCE_MS)
+    driver.pass_ms(2 * REPLICA_TIMEOUT_MS)
     assert not call.done
     driver.wait(call)
 

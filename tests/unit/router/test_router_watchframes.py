@@ -94,12 +94,12 @@ def test_events_cut_short_are_refused(cut: int) -> None:
 
 def test_an_event_with_two_of_the_largest_values_fits_its_frame() -> None:
     node, client = Connection(Role.NODE), Connection(Role.CLIENT)
-    hello = client.sending(encode_hello("test"))
+    hello = client.prepare_send(encode_hello("test"))
     welcome = encode_welcome(Welcome(VERSION, bytes(16), 1, bytes(16), 1))
     assert [kind for kind, _ in node.receive(hello)] == [FrameKind.HELLO]
-    assert [kind for kind, _ in client.receive(node.sending(welcome))] == [FrameKind.WELCOME]
+    assert [kind for kind, _ in client.receive(node.prepare_send(welcome))] == [FrameKind.WELCOME]
     event = encode_event(9, 0, 1, bytes(1025), bytes(VALUE_BYTES_MAX), bytes(VALUE_BYTES_MAX))
-    [(kind, data)] = client.receive(node.sending(encode_events(encode_part(1, event))))
+    [(kind, data)] = client.receive(node.prepare_send(encode_events(encode_part(1, event))))
     assert kind == FrameKind.EVENTS
     [(_, read, _)] = decode_events(data)
     assert len(read.value) == len(read.previous or b"") == VALUE_BYTES_MAX

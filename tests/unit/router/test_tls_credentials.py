@@ -15,7 +15,7 @@ from quorate.router.links.network import SYSTEM
 from quorate.router.links.tlslink import accept_secured
 from quorate.router.tls import TlsFailed
 from quorate.router.tls.certificates import CertificateError, Credentials
-from quorate.shards.runtime.process.certificate_expiry import certificate_ends
+from quorate.shards.runtime.process.certificate_expiry import read_certificate_expiries
 from tests.helpers.certificates import files
 
 pytestmark = pytest.mark.slow
@@ -98,7 +98,7 @@ def test_a_file_that_never_ends_leaves_the_former_certificate_in_use(
         credentials.refresh()
     if name != "n1.key":
         with pytest.raises(CertificateError, match=reason):
-            certificate_ends(credentials.files)
+            read_certificate_expiries(credentials.files)
     assert credentials.accepting is first
     good.replace(path)
     assert not credentials.refresh()  # The same files as at the start.

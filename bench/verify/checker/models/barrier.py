@@ -14,8 +14,8 @@ from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import Effect, Model, State, looks, truth
-from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
+from quorate.bench.verify.checker.moves import Effect, Model, State, bool_result, query_effect
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unsupported_error
 from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 
@@ -26,8 +26,8 @@ class BarrierModel(Model):
 
     def effect(self, call: Call) -> Effect:
         if call.op == "broken":
-            returned = truth(call)
-            return looks(lambda broken: returned or not broken)
+            returned = bool_result(call)
+            return query_effect(lambda broken: returned or not broken)
         return Effect(lambda _: (call.op == "abort",))
 
 
@@ -39,48 +39,48 @@ class PartiesModel(StagedModel):
     WAITS = ("wait", "enter", "leave")
     HOLDS = ("wait", "enter")
 
-    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+    def execute(self, state: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
         match call.op:
             case "wait" if arrives:
-                if it.broken:
+                if state.broken:
                     return None
-                it.waits = None if it.waits else call.line
-                return 0 if it.waits else 1
+                state.waits = None if state.waits else call.line
+                return 0 if state.waits else 1
             case "wait":
-                return REFUSED if it.waits == call.line else ANY
+                return REFUSED if state.waits == call.line else ANY
             case "enter" if arrives:
-                it.coming = sorted([*it.coming, token_of(call)])
-                self._advance(it)
+                state.coming = sorted([*state.coming, token_of(call)])
+                self._advance_round(state)
                 return ANY
             case "enter":
-                return ANY if token_of(call) in it.present else REFUSED
+                return ANY if token_of(call) in state.present else REFUSED
             case "leave" if arrives:
-                it.leaving.append(args[0])
-                return ANY if self._part(it, args[0]) else REFUSED
+                state.leaving.append(args[0])
+                return ANY if self._remove_party(state, args[0]) else REFUSED
             case "leave":
-                return REFUSED if args[0] in it.leaving else ANY
+                return REFUSED if args[0] in state.leaving else ANY
             case "release" | "expire":
-                return self._part(it, args[0])
-        raise unknown(call)
+                return self._remove_party(state, args[0])
+        raise unsupported_error(call)
 
-    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
-        if it.waits == call.line:
-            it.waits, it.broken = None, is_lost
-        self._part(it, token_of(call))
+    def abandon(self, state: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        if state.waits == call.line:
+            state.waits, state.broken = None, is_lost
+        self._remove_party(state, token_of(call))
 
-    def _part(self, it: SimpleNamespace, token: int) -> bool:
-        for parties in (it.present, it.coming):
+    def _remove_party(self, state: SimpleNamespace, token: int) -> bool:
+        for parties in (state.present, state.coming):
             if token in parties:
                 parties.remove(token)
-                self._advance(it)
+                self._advance_round(state)
                 return True
         return False
 
-    def _advance(self, it: SimpleNamespace) -> None:
-        if not it.present:
-            it.leaving = []
-            if len(it.coming) > 1:
-                it.present, it.coming = it.coming, []
+    def _advance_round(self, state: SimpleNamespace) -> None:
+        if not state.present:
+            state.leaving = []
+            if len(state.coming) > 1:
+                state.present, state.coming = state.coming, []
 
 
 _PLAIN: Final = {

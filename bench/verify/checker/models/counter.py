@@ -14,12 +14,12 @@ from quorate.bench.verify.checker.moves import (
     Effect,
     Model,
     State,
-    looks,
-    number,
-    revised,
+    bool_result,
+    change_step,
+    make_wants,
+    query_effect,
+    require_int,
     revision,
-    truth,
-    wanting,
 )
 
 
@@ -29,27 +29,29 @@ class CounterModel(Model):
     initial: State = (0, 0)
 
     def effect(self, call: Call) -> Effect:
-        unknown = call.is_unknown
+        is_unknown = call.is_unknown
         match call.op:
             case "get":
-                returned = number(call, call.result)
-                return looks(lambda state: state[0] == returned, returned)
+                returned = require_int(call, call.result)
+                return query_effect(lambda state: state[0] == returned, returned)
             case "set":
-                to = number(call, call.args[0], "the number")
-                return Effect(revised(lambda _: to, revision(call, result=True)), to, wanting())
+                new_value = require_int(call, call.args[0], "the number")
+                return Effect(
+                    change_step(lambda _: new_value, revision(call, result=True)), new_value, make_wants()
+                )
             case "compare_and_set":
-                old, new = (number(call, arg, "the number") for arg in call.args)
-                if unknown or truth(call):
-                    step = revised(lambda held: new if held == old else None, revision(call))
-                    return Effect(step, new, wanting(old))
-                return looks(lambda state: state[0] != old)
-        by = {"increment": 1, "decrement": -1}.get(call.op)
-        by = number(call, call.args[0], "what is added") if by is None else by
-        if unknown:
-            return Effect(revised(lambda held: held + by, None))
-        before = number(call, call.result) - (0 if call.op == "get_and_add" else by)
-        step = revised(lambda held: before + by if held == before else None, revision(call))
-        return Effect(step, before + by, wanting(before))
+                old, new = (require_int(call, arg, "the number") for arg in call.args)
+                if is_unknown or bool_result(call):
+                    step = change_step(lambda held: new if held == old else None, revision(call))
+                    return Effect(step, new, make_wants(old))
+                return query_effect(lambda state: state[0] != old)
+        delta = {"increment": 1, "decrement": -1}.get(call.op)
+        delta = require_int(call, call.args[0], "what is added") if delta is None else delta
+        if is_unknown:
+            return Effect(change_step(lambda held: held + delta, None))
+        before = require_int(call, call.result) - (0 if call.op == "get_and_add" else delta)
+        step = change_step(lambda held: before + delta if held == before else None, revision(call))
+        return Effect(step, before + delta, make_wants(before))
 
 
 KIND: Final = Kind(

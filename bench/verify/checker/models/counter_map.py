@@ -22,18 +22,18 @@ from quorate.bench.verify.checker.moves import (
     Model,
     State,
     States,
+    bool_result,
+    change_step,
+    filter_effect,
     freeze,
     frozen_list,
-    lists,
-    looks,
-    number,
-    revised,
+    listing_effect,
+    make_wants,
+    query_effect,
+    require_int,
     revision,
-    thins,
-    truth,
-    wanting,
 )
-from quorate.bench.verify.checker.plain import by_key
+from quorate.bench.verify.checker.plain import freeze_keys
 
 Number = Any
 """A key's number, or ``ABSENT``."""
@@ -45,12 +45,12 @@ class NumberModel(Model):
     initial: State = (ABSENT, 0)
 
     def effect(self, call: Call) -> Effect:
-        condition = _condition(call)
+        condition = _read_condition(call)
         if condition is not None:
-            return looks(lambda state: condition(state[0]))
-        step = revised(_change(call), _revision(call))
+            return query_effect(lambda state: condition(state[0]))
+        step = change_step(_make_change(call), _revision(call))
         if call.op == "set":
-            return Effect(step, call.args[1], wanting())
+            return Effect(step, call.args[1], make_wants())
         return Effect(step)
 
 
@@ -62,28 +62,33 @@ class WholeCounterMapModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "size" | "total":
-                returned, counts = number(call, call.result), call.op == "size"
-                return looks(
+                returned, is_size = require_int(call, call.result), call.op == "size"
+                return query_effect(
                     lambda state: (
-                        returned == (len(state[0]) if counts else sum([held for _, held in state[0]]))
+                        returned == (len(state[0]) if is_size else sum([held for _, held in state[0]]))
                     )
                 )
             case "items" | "most_common":
-                return _listed(call)
+                return _listing_effect(call)
             case "get_many":
-                keys, found = frozen_list(call, call.args[0], "the keys"), by_key(call, call.result)
-                return looks(lambda state: {key: held for key, held in state[0] if key in keys} == found)
+                keys, returned_counts = (
+                    frozen_list(call, call.args[0], "the keys"),
+                    freeze_keys(call, call.result),
+                )
+                return query_effect(
+                    lambda state: {key: held for key, held in state[0] if key in keys} == returned_counts
+                )
             case "add_many":
                 return _add_many(call)
             case "remove_zeros":
-                return thins(call, lambda entry: entry[1] != 0)
+                return filter_effect(call, lambda entry: entry[1] != 0)
             case "clear":
-                return Effect(revised(lambda held: frozenset(), _revision(call)), lazy=False)
+                return Effect(change_step(lambda held: frozenset(), _revision(call)), lazy=False)
         key = freeze(call.args[0])
-        condition = _condition(call)
+        condition = _read_condition(call)
         if condition is not None:
-            return looks(lambda state: condition(dict(state[0]).get(key, ABSENT)))
-        change = _change(call)
+            return query_effect(lambda state: condition(dict(state[0]).get(key, ABSENT)))
+        change = _make_change(call)
 
         def step(state: State) -> States:
             held = dict(state[0])
@@ -92,7 +97,7 @@ class WholeCounterMapModel(Model):
                 return ()
             if after != ABSENT:
                 held[key] = after
-            return tuple(revised(lambda _: frozenset(held.items()), _revision(call))(state))
+            return tuple(change_step(lambda _: frozenset(held.items()), _revision(call))(state))
 
         return Effect(step, lazy=False)
 
@@ -100,78 +105,82 @@ class WholeCounterMapModel(Model):
         return "{" + ", ".join(f"{key}: {held}" for key, held in sorted(state[0])) + "}"
 
 
-def _listed(call: Call) -> Effect:
-    effect = lists(call, lambda held: (f"[{key},{n}]" for key, n in held))
+def _listing_effect(call: Call) -> Effect:
+    effect = listing_effect(call, lambda held: (f"[{key},{n}]" for key, n in held))
     if not all(isinstance(row, list) and len(row) == 2 for row in call.result):
         raise BadResult(call, "its result must be an array of pairs")
-    numbers = [number(call, n) for _, n in call.result]
+    numbers = [require_int(call, n) for _, n in call.result]
     is_in_order = call.op == "items" or numbers == sorted(numbers, reverse=True)
-    return effect if is_in_order else looks(lambda state: False)
+    return effect if is_in_order else query_effect(lambda state: False)
 
 
 def _add_many(call: Call) -> Effect:
-    added = {key: number(call, n, "what is added") for key, n in by_key(call, call.args[0]).items()}
+    added = {key: require_int(call, n, "what is added") for key, n in freeze_keys(call, call.args[0]).items()}
 
     def change(entries: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
         held = dict(entries)
         return frozenset((held | {key: held.get(key, 0) + n for key, n in added.items()}).items())
 
-    return Effect(revised(change, _revision(call)), lazy=False)
+    return Effect(change_step(change, _revision(call)), lazy=False)
 
 
 def _revision(call: Call) -> int | None:
     return revision(call, result=call.op == "set")
 
 
-def _of(held: Number) -> int:
+def _number_or_zero(held: Number) -> int:
     return 0 if held == ABSENT else int(held)
 
 
-def _condition(call: Call) -> Callable[[Number], bool] | None:
+def _read_condition(call: Call) -> Callable[[Number], bool] | None:
     """For a call that changed nothing, returns a predicate that the key's number must satisfy. Returns None
     if the call is a change."""
     match call.op:
         case "get":
-            returned = number(call, call.result)
-            return lambda held: _of(held) == returned
+            returned = require_int(call, call.result)
+            return lambda held: _number_or_zero(held) == returned
         case "contains":
-            there = truth(call)
-            return lambda held: (held != ABSENT) == there
-        case "compare_and_set" if not call.is_unknown and not truth(call):
-            old = number(call, call.args[1], "the old number")
-            return lambda held: _of(held) != old
+            is_present = bool_result(call)
+            return lambda held: (held != ABSENT) == is_present
+        case "compare_and_set" if not call.is_unknown and not bool_result(call):
+            old = require_int(call, call.args[1], "the old number")
+            return lambda held: _number_or_zero(held) != old
         case "remove" if not call.is_unknown and call.result is None:
             return lambda held: bool(held == ABSENT)
         case "discard" if not call.is_unknown and call.result == 0:
-            return lambda held: _of(held) <= 0
+            return lambda held: _number_or_zero(held) <= 0
     return None
 
 
-def _change(call: Call) -> Callable[[Number], Number | None]:
+def _make_change(call: Call) -> Callable[[Number], Number | None]:
     """Returns a function that maps a key's number to its number after the call. The function returns None if
     the call's result is impossible for that number."""
-    returned = None if call.is_unknown or call.op in ("set", "compare_and_set") else number(call, call.result)
-    args = [number(call, arg, "an argument") for arg in call.args[1:]]
+    returned = (
+        None if call.is_unknown or call.op in ("set", "compare_and_set") else require_int(call, call.result)
+    )
+    args = [require_int(call, arg, "an argument") for arg in call.args[1:]]
     match call.op:
         case "set":
             return lambda held: args[0]
         case "compare_and_set":
-            return lambda held: args[1] if _of(held) == args[0] else None
+            return lambda held: args[1] if _number_or_zero(held) == args[0] else None
         case "remove":
             return lambda held: None if held == ABSENT or returned not in (None, held) else ABSENT
         case "discard":
-            most = args[0] if args else 1
+            max_taken = args[0] if args else 1
 
             def discard(held: Number) -> Number | None:
-                taken = min(_of(held), most)
+                taken = min(_number_or_zero(held), max_taken)
                 if taken <= 0 or returned not in (None, taken):
                     return None
                 return held - taken or ABSENT
 
             return discard
-    by = {"increment": 1, "decrement": -1}.get(call.op) or args[0]
-    after = None if returned is None else returned + by * (call.op == "get_and_add")
-    return lambda held: _of(held) + by if after in (None, _of(held) + by) else None
+    delta = {"increment": 1, "decrement": -1}.get(call.op) or args[0]
+    after = None if returned is None else returned + delta * (call.op == "get_and_add")
+    return lambda held: (
+        _number_or_zero(held) + delta if after in (None, _number_or_zero(held) + delta) else None
+    )
 
 
 KIND: Final = Kind(

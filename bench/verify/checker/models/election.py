@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.models.lock import LineModel, LockModel
+from quorate.bench.verify.checker.models.lock import LockModel, WaitQueueModel
 
 _PLAIN: Final = {
     **dict.fromkeys(("anoint", "promote", "demote", "evict", "attend"), Shape(1, 1)),
@@ -36,5 +36,5 @@ KIND: Final = Kind(
     model=LockModel,
     grants=frozenset({"campaign"}),
     plain=frozenset(_PLAIN),
-    plain_model=LineModel(),
+    plain_model=WaitQueueModel(),
 )

@@ -22,7 +22,7 @@ from quorate.bench.verify.checker.cells import CellModel, entry, replace
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.kv import LEASES_AND_HISTORY, lease_info
 from quorate.bench.verify.checker.moves import BadResult, Effect, State, freeze
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unsupported_error
 from quorate.primitives.types.etcd.wire import (
     EtcdCheck,
     EtcdDelete,
@@ -55,7 +55,7 @@ class EntryModel(CellModel):
         return entry(call, call.args[1:])
 
 
-class _Chosen(NamedTuple):
+class _Branch(NamedTuple):
     """The steps of a transaction that will run."""
 
     held: bool
@@ -65,7 +65,7 @@ class _Chosen(NamedTuple):
     def all(self) -> Iterable[Any]:
         """Yields all steps in order, including those of nested transactions."""
         for step in self.steps:
-            if isinstance(step, _Chosen):
+            if isinstance(step, _Branch):
                 yield from step.all()
             else:
                 yield step
@@ -87,20 +87,20 @@ class Space:
 
     def transact(self, transaction: EtcdTransaction) -> EtcdOutcome:
         """Runs a transaction that puts no key twice. Raises :class:`Refused`."""
-        chosen = self._chosen(transaction)
+        chosen = self._choose_branch(transaction)
         steps = [*chosen.all()]
         # Like etcd, check the ranges last.
         for step in sorted(steps, key=lambda step: isinstance(step, EtcdRange)):
             self._check(step)
         draft = dict(self.entries)
         outcome = self._run(chosen, draft)
-        self._advance(draft)
+        self._commit(draft)
         return outcome
 
     def revoke(self, lease: int) -> None:
         """Ends a lease, and removes its entries."""
         self.leases.remove(lease)
-        self._advance({key: one for key, one in self.entries.items() if one.lease != lease})
+        self._commit({key: one for key, one in self.entries.items() if one.lease != lease})
 
     def compact(self, revision: int) -> None:
         """Discards the history before ``revision``. Raises :class:`Refused`."""
@@ -110,21 +110,21 @@ class Space:
             raise Refused(Refusal.COMPACTED)
         self.oldest = revision
 
-    def read(self, asked: EtcdRange) -> EtcdPage:
+    def read(self, request: EtcdRange) -> EtcdPage:
         """Reads a range. Raises :class:`Refused`."""
-        self._check(asked)
-        return _read(self.past[asked.revision or self.revision], asked)
+        self._check(request)
+        return _read(self.past[request.revision or self.revision], request)
 
-    def _advance(self, draft: Entries) -> None:
+    def _commit(self, draft: Entries) -> None:
         if draft != self.entries:
             self.revision += 1
             self.past[self.revision] = draft
 
-    def _chosen(self, transaction: EtcdTransaction) -> _Chosen:
-        held = all(_holds(self.entries, check) for check in transaction.checks)
+    def _choose_branch(self, transaction: EtcdTransaction) -> _Branch:
+        held = all(_does_check_hold(self.entries, check) for check in transaction.checks)
         steps = transaction.then if held else transaction.otherwise
-        return _Chosen(
-            held, [self._chosen(step) if isinstance(step, EtcdTransaction) else step for step in steps]
+        return _Branch(
+            held, [self._choose_branch(step) if isinstance(step, EtcdTransaction) else step for step in steps]
         )
 
     def _check(self, step: Any) -> None:
@@ -139,91 +139,110 @@ class Space:
             if step.revision < self.oldest:
                 raise Refused(Refusal.COMPACTED)
 
-    def _run(self, chosen: _Chosen, draft: Entries) -> EtcdOutcome:
+    def _run(self, chosen: _Branch, draft: Entries) -> EtcdOutcome:
         results: list[Any] = []
         for step in chosen.steps:
             if isinstance(step, EtcdPut):
                 old = draft.get(step.key)
-                draft[step.key] = self._made(step, old)
+                draft[step.key] = self._make_entry(step, old)
                 results.append(old if step.flags & EtcdFlag.PREVIOUS else None)
             elif isinstance(step, EtcdDelete):
-                gone = _within(draft, step.key, step.range_end)
-                for one in gone:
-                    del draft[one.key]
-                shown = tuple(gone) if step.flags & EtcdFlag.PREVIOUS else ()
-                results.append(EtcdDeleted(len(gone), shown))
+                removed = _entries_in_range(draft, step.key, step.range_end)
+                for entry in removed:
+                    del draft[entry.key]
+                previous = tuple(removed) if step.flags & EtcdFlag.PREVIOUS else ()
+                results.append(EtcdDeleted(len(removed), previous))
             elif isinstance(step, EtcdRange):
                 results.append(_read(self.past[step.revision] if step.revision else draft, step))
             else:
                 results.append(self._run(step, draft))
         return EtcdOutcome(chosen.held, tuple(results))
 
-    def _made(self, step: EtcdPut, old: EtcdEntry | None) -> EtcdEntry:
-        now = self.revision + 1
+    def _make_entry(self, step: EtcdPut, old: EtcdEntry | None) -> EtcdEntry:
+        next_revision = self.revision + 1
         if old is None:
-            return EtcdEntry(step.key, step.value, now, create_revision=now, version=1, lease=step.lease)
+            return EtcdEntry(
+                step.key,
+                step.value,
+                next_revision,
+                create_revision=next_revision,
+                version=1,
+                lease=step.lease,
+            )
         value = old.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
         lease = old.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
         return EtcdEntry(
-            step.key, value, now, create_revision=old.create_revision, version=old.version + 1, lease=lease
+            step.key,
+            value,
+            next_revision,
+            create_revision=old.create_revision,
+            version=old.version + 1,
+            lease=lease,
         )
 
 
-def _within(entries: Entries, key: bytes, range_end: bytes) -> list[EtcdEntry]:
+def _entries_in_range(entries: Entries, key: bytes, range_end: bytes) -> list[EtcdEntry]:
     if not range_end:
         return [entries[key]] if key in entries else []
     return [
-        entries[one] for one in sorted(entries) if key <= one and (range_end == b"\x00" or one < range_end)
+        entries[entry_key]
+        for entry_key in sorted(entries)
+        if key <= entry_key and (range_end == b"\x00" or entry_key < range_end)
     ]
 
 
-def _holds(entries: Entries, check: EtcdCheck) -> bool:
-    found = _within(entries, check.key, check.range_end)
-    if not found and check.target == EtcdTarget.VALUE:
+def _does_check_hold(entries: Entries, check: EtcdCheck) -> bool:
+    matches = _entries_in_range(entries, check.key, check.range_end)
+    if not matches and check.target == EtcdTarget.VALUE:
         return False
     return all(
-        _relates(check, one)
-        for one in found or [EtcdEntry(b"", b"", 0, create_revision=0, version=0, lease=0)]
+        _compare_entry(check, entry)
+        for entry in matches or [EtcdEntry(b"", b"", 0, create_revision=0, version=0, lease=0)]
     )
 
 
-def _relates(check: EtcdCheck, found: EtcdEntry) -> bool:
-    own: Any = {
-        EtcdTarget.VERSION: found.version,
-        EtcdTarget.CREATE: found.create_revision,
-        EtcdTarget.MOD: found.mod_revision,
-        EtcdTarget.VALUE: found.value,
-        EtcdTarget.LEASE: found.lease,
+def _compare_entry(check: EtcdCheck, entry: EtcdEntry) -> bool:
+    actual: Any = {
+        EtcdTarget.VERSION: entry.version,
+        EtcdTarget.CREATE: entry.create_revision,
+        EtcdTarget.MOD: entry.mod_revision,
+        EtcdTarget.VALUE: entry.value,
+        EtcdTarget.LEASE: entry.lease,
     }[check.target]
-    given: Any = check.value if check.target == EtcdTarget.VALUE else check.number
+    expected: Any = check.value if check.target == EtcdTarget.VALUE else check.number
     return bool(
         {
-            EtcdRelation.EQUAL: own == given,
-            EtcdRelation.NOT_EQUAL: own != given,
-            EtcdRelation.GREATER: own > given,
-            EtcdRelation.LESS: own < given,
+            EtcdRelation.EQUAL: actual == expected,
+            EtcdRelation.NOT_EQUAL: actual != expected,
+            EtcdRelation.GREATER: actual > expected,
+            EtcdRelation.LESS: actual < expected,
         }[check.relation]
     )
 
 
-def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
-    there = _within(entries, asked.key, asked.range_end)
-    if asked.flags & EtcdFlag.COUNT_ONLY:
-        return EtcdPage((), len(there), True, b"")
-    found = [
-        one
-        for one in there
-        if one.mod_revision >= asked.min_mod
-        and one.create_revision >= asked.min_create
-        and one.mod_revision <= (asked.max_mod or one.mod_revision)
-        and one.create_revision <= (asked.max_create or one.create_revision)
+def _read(entries: Entries, request: EtcdRange) -> EtcdPage:
+    in_range = _entries_in_range(entries, request.key, request.range_end)
+    if request.flags & EtcdFlag.COUNT_ONLY:
+        return EtcdPage((), len(in_range), True, b"")
+    matches = [
+        entry
+        for entry in in_range
+        if entry.mod_revision >= request.min_mod
+        and entry.create_revision >= request.min_create
+        and entry.mod_revision <= (request.max_mod or entry.mod_revision)
+        and entry.create_revision <= (request.max_create or entry.create_revision)
     ]
-    if asked.flags & EtcdFlag.REVERSE:
-        found.reverse()
-    if asked.flags & EtcdFlag.KEYS_ONLY:
-        found = [one._replace(value=b"") for one in found]
-    shown = found[: asked.limit] if asked.limit and asked.range_end else found
-    return EtcdPage(tuple(shown), len(there), True, shown[-1].key if len(shown) < len(found) else b"")
+    if request.flags & EtcdFlag.REVERSE:
+        matches.reverse()
+    if request.flags & EtcdFlag.KEYS_ONLY:
+        matches = [one._replace(value=b"") for one in matches]
+    page_entries = matches[: request.limit] if request.limit and request.range_end else matches
+    return EtcdPage(
+        tuple(page_entries),
+        len(in_range),
+        True,
+        page_entries[-1].key if len(page_entries) < len(matches) else b"",
+    )
 
 
 # --- Histories of the whole space ---------------------------------------------------------------------
@@ -238,25 +257,25 @@ class _SpaceModel(PlainModel):
         return f"at revision {len(past)} with {len(past[-1])} entries: {sorted(past[-1])[:_SHOWN_MAX]}"
 
 
-def _execute(held: dict[str, Any], call: Call) -> Any:
+def _execute(state: dict[str, Any], call: Call) -> Any:
     """Executes a call on a key space that was new when the history began, and whose leases outlast it."""
-    past, ttls = held.get("past", (frozenset(),)), dict(held.get("leases", ()))
+    past, ttls = state.get("past", (frozenset(),)), dict(state.get("leases", ()))
     space = Space(past[-1], len(past))
-    space.oldest, space.leases = held.get("oldest", 0), set(ttls)
+    space.oldest, space.leases = state.get("oldest", 0), set(ttls)
     try:
         is_query = call.op in _PLAIN and _PLAIN[call.op].is_query
-        result = _query(space, ttls, past, call) if is_query else _command(space, ttls, call)
+        result = _run_query(space, ttls, past, call) if is_query else _run_command(space, ttls, call)
     except Refused as refused:
         return "compacted" if refused.text == Refusal.COMPACTED else "refused"
     except (KeyError, TypeError, AttributeError) as error:
         raise BadResult(call, "the plain model does not know these checks or steps") from error
     if space.revision > len(past):
         past = (*past, frozenset(space.entries.values()))
-    held.update(past=past, oldest=space.oldest, leases=frozenset(ttls.items()))
+    state.update(past=past, oldest=space.oldest, leases=frozenset(ttls.items()))
     return result
 
 
-def _command(space: Space, ttls: dict[int, int], call: Call) -> Any:
+def _run_command(space: Space, ttls: dict[int, int], call: Call) -> Any:
     match call.op, call.args:
         case "transact", parts:
             steps: list[Any] = [tuple(_STEPS[frozenset(one)](**one) for one in part) for part in parts]
@@ -274,10 +293,10 @@ def _command(space: Space, ttls: dict[int, int], call: Call) -> Any:
             if lease in ttls:
                 space.revoke(lease)
             return ttls.pop(lease, None) is not None
-    raise unknown(call)
+    raise unsupported_error(call)
 
 
-def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry], ...], call: Call) -> Any:
+def _run_query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry], ...], call: Call) -> Any:
     match call.op, call.args:
         case "history", _:
             return {"oldest": space.oldest, "latest": space.revision}
@@ -287,14 +306,14 @@ def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry],
             return lease_info(call, ttls.get(lease))
         case "lease_keys", [int(lease)]:
             return sorted(one.key for one in past[-1] if one.lease == lease)
-        case "range" | "size" | "change", [int() | None as given]:
-            revision = given or space.revision
+        case "range" | "size" | "change", [int() | None as requested_revision]:
+            revision = requested_revision or space.revision
             if not space.oldest <= revision <= space.revision:
                 return "compacted" if revision < space.oldest else "refused"
-            then = past[revision - 1]
+            entries = past[revision - 1]
             if call.op != "change":
-                return len(then) if call.op == "size" else sorted(then)
-            puts = [freeze([revision, one.key, one]) for one in then if one.mod_revision == revision]
+                return len(entries) if call.op == "size" else sorted(entries)
+            puts = [freeze([revision, one.key, one]) for one in entries if one.mod_revision == revision]
             return ANY if freeze(call.result) in puts else REFUSED
     raise BadResult(call, "its argument must be an integer")
 

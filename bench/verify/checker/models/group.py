@@ -18,9 +18,9 @@ from typing import Any, ClassVar, Final
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.lock import FREE, LockModel
-from quorate.bench.verify.checker.moves import Effect, Model, State, States, Step, freeze, number
-from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
-from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
+from quorate.bench.verify.checker.moves import Effect, Model, State, States, Step, freeze, require_int
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unsupported_error
+from quorate.bench.verify.checker.staged import StagedModel, expected_token, token_of
 
 _AS_LOCK: Final = {"join": "acquire", "try_join": "try_acquire", "member": "holder"}
 """Maps operations on a member to the equivalent lock operations."""
@@ -41,26 +41,26 @@ class GroupModel(Model):
         """The member id of each token."""
         by_id: dict[str, list[Call]] = {}
         for call in calls:
-            by_id.setdefault(self._id(call), []).append(_as_lock(call))
+            by_id.setdefault(self._member_id(call), []).append(_as_lock(call))
         self._locks: Final = {id: LockModel(of_id) for id, of_id in by_id.items()}
 
     def effect(self, call: Call) -> Effect:
-        id = self._id(call)
+        id = self._member_id(call)
         effect = self._locks[id].effect(_as_lock(call))
-        return effect._replace(step=_within(id, effect.step))
+        return effect._replace(step=_step_for_member(id, effect.step))
 
     def show(self, state: State) -> str:
         return ", ".join(f"{id}: {self._locks[id].show(lock)}" for id, lock in state) or "no members"
 
-    def _id(self, call: Call) -> str:
+    def _member_id(self, call: Call) -> str:
         if call.op in _AS_LOCK:
             return freeze(call.args[0])
-        return self._ids.get(number(call, call.args[0], "the token"), "")
+        return self._ids.get(require_int(call, call.args[0], "the token"), "")
 
 
 def _as_lock(call: Call) -> Call:
     """Converts a call on a member to the equivalent call on a lock."""
-    found = Call(
+    lock_call = Call(
         call.process,
         call.start_us,
         call.kind,
@@ -71,12 +71,12 @@ def _as_lock(call: Call) -> Call:
         extra=call.extra,
         line=call.line,
     )
-    found.end_line, found.end_us, found.outcome = call.end_line, call.end_us, call.outcome
-    found.result, found.error, found.position = call.result, call.error, call.position
-    return found
+    lock_call.end_line, lock_call.end_us, lock_call.outcome = call.end_line, call.end_us, call.outcome
+    lock_call.result, lock_call.error, lock_call.position = call.result, call.error, call.position
+    return lock_call
 
 
-def _within(id: str, change: Step) -> Step:
+def _step_for_member(id: str, change: Step) -> Step:
     """Applies a lock's step to the lock of ``id``."""
 
     def step(state: State) -> States:
@@ -97,15 +97,15 @@ class MessagesModel(StagedModel):
     WAITS = ("send", "send_any")
     HOLDS = (*WAITS, "try_join", "receive", "release")
 
-    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+    def execute(self, state: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
         key = freeze(args[0]) if args and call.op != "send_any" else None
-        found = it.members.get(key)
+        named_member = state.members.get(key)
         match call.op, args:
             case "try_join", [id, *more]:
-                if found and not found["is_lost"]:
+                if named_member and not named_member["is_lost"]:
                     return None
                 metadata, grace = [*more, None, None][:2]
-                it.members[key] = {
+                state.members[key] = {
                     "id": id,
                     "metadata": metadata,
                     "token": token_of(call),
@@ -114,72 +114,81 @@ class MessagesModel(StagedModel):
                 }
                 return token_of(call)
             case "member", _:
-                return found and _listed(found)
+                return named_member and _describe_member(named_member)
             case "members", _:
-                return [_listed(member) for _, member in sorted(it.members.items())]
+                return [_describe_member(member) for _, member in sorted(state.members.items())]
             case "forget", _:
-                return bool(found) and found["is_lost"] and self._end(it, found, is_lost=False)
+                return (
+                    bool(named_member)
+                    and named_member["is_lost"]
+                    and self._end_membership(state, named_member, is_lost=False)
+                )
             case "send" | "send_any", _ if arrives:
-                if found or key is None:
-                    it.messages.append({"line": call.line, "to": key, "value": args[-1], "taken": []})
+                if named_member or key is None:
+                    state.messages.append({"line": call.line, "to": key, "value": args[-1], "taken": []})
                 return ANY
             case "send" | "send_any", _:
-                waits = any(one["line"] == call.line for one in it.messages)
-                return REFUSED if waits else it.replies.pop(str(call.line), None)
+                is_pending = any(one["line"] == call.line for one in state.messages)
+                return REFUSED if is_pending else state.replies.pop(str(call.line), None)
             case "release" | "expire" | "update" | "receive" | "acknowledge", [token, *more]:
-                member = self._present(it, token)
-                return member is not None and self._as_member(it, call, member, more)
-        raise unknown(call)
+                member = self._find_live_member(state, token)
+                return member is not None and self._execute_as_member(state, call, member, more)
+        raise unsupported_error(call)
 
-    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
-        it.messages = [one for one in it.messages if one["line"] != call.line]
-        for one in it.messages:
-            if one["taken"][1:] == [call.line]:
-                one["taken"] = []
-        if member := self._present(it, call.args[0] if call.op == "release" else token_of(call)):
-            self._end(it, member, is_lost=is_lost)
+    def abandon(self, state: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        state.messages = [one for one in state.messages if one["line"] != call.line]
+        for message in state.messages:
+            if message["taken"][1:] == [call.line]:
+                message["taken"] = []
+        if member := self._find_live_member(state, call.args[0] if call.op == "release" else token_of(call)):
+            self._end_membership(state, member, is_lost=is_lost)
 
-    def _present(self, it: SimpleNamespace, token: int) -> dict[str, Any] | None:
-        present = (one for one in it.members.values() if not one["is_lost"])
-        return next((one for one in present if one["token"] == token), None)
+    def _find_live_member(self, state: SimpleNamespace, token: int) -> dict[str, Any] | None:
+        live_members = (one for one in state.members.values() if not one["is_lost"])
+        return next((one for one in live_members if one["token"] == token), None)
 
-    def _as_member(self, it: SimpleNamespace, call: Call, member: dict[str, Any], args: list[Any]) -> Any:
+    def _execute_as_member(
+        self, state: SimpleNamespace, call: Call, member: dict[str, Any], args: list[Any]
+    ) -> Any:
         match call.op, args:
             case "release" | "expire", _:
-                return self._end(it, member, is_lost=call.op == "expire")
+                return self._end_membership(state, member, is_lost=call.op == "expire")
             case "update", [metadata]:
                 member["metadata"] = metadata
                 return None
             case "receive", _:
-                for to in (freeze(member["id"]), None):
-                    for one in it.messages:
-                        if one["to"] == to and not one["taken"]:
-                            one["taken"] = [member["token"], call.line]
-                            return {"value": one["value"]}
+                for recipient in (freeze(member["id"]), None):
+                    for message in state.messages:
+                        if message["to"] == recipient and not message["taken"]:
+                            message["taken"] = [member["token"], call.line]
+                            return {"value": message["value"]}
                 return REFUSED
             case "acknowledge", [{"value": value}, reply]:
-                for one in it.messages:
-                    if one["value"] == value and one["taken"][:1] == [member["token"]]:
-                        it.messages.remove(one)
-                        it.replies[str(one["line"])] = {"id": member["id"], "value": reply}
+                for message in state.messages:
+                    if message["value"] == value and message["taken"][:1] == [member["token"]]:
+                        state.messages.remove(message)
+                        state.replies[str(message["line"])] = {"id": member["id"], "value": reply}
                         return True
                 return False
-        raise unknown(call)
+        raise unsupported_error(call)
 
-    def _end(self, it: SimpleNamespace, member: dict[str, Any], *, is_lost: bool) -> bool:
-        for one in it.messages:
-            if one["taken"][:1] == [member["token"]]:
-                one["taken"] = []
+    def _end_membership(self, state: SimpleNamespace, member: dict[str, Any], *, is_lost: bool) -> bool:
+        for message in state.messages:
+            if message["taken"][:1] == [member["token"]]:
+                message["taken"] = []
         member["is_lost"] = True
         if not (is_lost and member["grace"]):
             key = freeze(member["id"])
-            del it.members[key]
-            it.messages = [one for one in it.messages if one["to"] != key]
+            del state.members[key]
+            state.messages = [one for one in state.messages if one["to"] != key]
         return True
 
 
-def _listed(member: dict[str, Any]) -> dict[str, Any]:
-    return {"token": shown(member["token"]), **{name: member[name] for name in ("id", "metadata", "is_lost")}}
+def _describe_member(member: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "token": expected_token(member["token"]),
+        **{name: member[name] for name in ("id", "metadata", "is_lost")},
+    }
 
 
 _PLAIN: Final = {

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, number
+from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, require_int
 from quorate.bench.verify.checker.plain import PlainModel
 
 
@@ -21,13 +21,13 @@ class IdGeneratorModel(Model):
     initial: State = 0
 
     def effect(self, call: Call) -> Effect:
-        count = number(call, call.args[0], "the count")
+        count = require_int(call, call.args[0], "the count")
         if call.is_unknown:
             return Effect(lambda last: (last,), changes=False)
         ids = call.result
         if not isinstance(ids, dict) or not {"start", "stop"} <= ids.keys():
             raise BadResult(call, "its result must have start and stop")
-        start, stop = number(call, ids["start"], "start"), number(call, ids["stop"], "stop")
+        start, stop = require_int(call, ids["start"], "start"), require_int(call, ids["stop"], "stop")
 
         def step(last: State) -> States:
             return (stop - 1,) if last < start and stop - start == count else ()
@@ -35,13 +35,13 @@ class IdGeneratorModel(Model):
         return Effect(step)
 
 
-def _execute(held: dict[str, int], call: Call) -> Any:
+def _execute(state: dict[str, int], call: Call) -> Any:
     """Executes a call on a generator all of whose blocks are in the history."""
-    last = held.get("last", 0)
+    last = state.get("last", 0)
     if call.op == "last":
         return last
-    held["last"] = last + number(call, call.args[0], "the count")
-    return range(last + 1, held["last"] + 1)
+    state["last"] = last + require_int(call, call.args[0], "the count")
+    return range(last + 1, state["last"] + 1)
 
 
 _PLAIN: Final = {"last": Shape(0, 0, True)}

@@ -31,30 +31,32 @@ from quorate.bench.verify.checker.moves import (
     Move,
     State,
     States,
+    bool_result,
     freeze,
     frozen_list,
-    looks,
-    number,
+    query_effect,
+    require_int,
     revision,
-    truth,
 )
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unsupported_error
 from quorate.primitives.handles.ranges import Bounds
 from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Put, Remove
 from quorate.primitives.wire.codec import encode_key
 
-NUMBERS: Final = ("revision", "created", "changes")
+NUMERIC_FIELDS: Final = ("revision", "created", "changes")
 """Fields that a check may compare with a number."""
 READS_MAX: Final = 100
 """The default maximum number of entries that a transaction reads from a range."""
-_BEYOND: Final = b"\xff"
+_AFTER_ALL_KEYS: Final = b"\xff"
 """An encoded key that sorts after all real keys."""
 
 
 # --- As written in histories --------------------------------------------------------------------------
 
 
-def spelled(checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()) -> list[Any]:
+def encode_transaction(
+    checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()
+) -> list[Any]:
     """Returns the arguments of a transaction in the format of histories."""
     return [
         [words for check in checks for words in _check_words(check)],
@@ -64,13 +66,15 @@ def spelled(checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterabl
 
 
 def _check_words(check: Check) -> list[list[Any]]:
-    found: list[list[Any]] = []
+    clauses: list[list[Any]] = []
     if check.exists is not None:
-        found.append([check.key, "exists", "=", check.exists])
+        clauses.append([check.key, "exists", "=", check.exists])
     if check.value is not ...:
-        found.append([check.key, "value", check.relation, check.value])
-    numbers = [(name, getattr(check, name)) for name in NUMBERS]
-    return found + [[check.key, name, check.relation, given] for name, given in numbers if given is not None]
+        clauses.append([check.key, "value", check.relation, check.value])
+    numbers = [(name, getattr(check, name)) for name in NUMERIC_FIELDS]
+    return clauses + [
+        [check.key, name, check.relation, expected] for name, expected in numbers if expected is not None
+    ]
 
 
 def _step_words(step: AnyStep) -> list[Any]:
@@ -139,32 +143,32 @@ class KvModel(Model):
     initial: State = ((), 0)
 
     def __init__(self) -> None:
-        self._made: dict[Call, Transaction] = {}
+        self._transactions: dict[Call, Transaction] = {}
 
     def _transaction(self, call: Call) -> Transaction:
-        if call not in self._made:
-            self._made[call] = _transaction(call)
-        return self._made[call]
+        if call not in self._transactions:
+            self._transactions[call] = _parse_transaction(call)
+        return self._transactions[call]
 
     def effect(self, call: Call) -> Effect:
         if call.op == "size":
-            size = number(call, call.result)
-            return looks(lambda state: len(state[0]) == size)
+            size = require_int(call, call.result)
+            return query_effect(lambda state: len(state[0]) == size)
         if call.op in _QUERIES:
-            return _look(call)
-        made = self._transaction(call)
+            return _read_effect(call)
+        transaction = self._transaction(call)
         position = revision(call, result=call.op == "put")
 
         def step(state: State) -> States:
             entries, last = state
             if position is not None and position <= last:
                 return ()
-            found: list[State] = []
-            for held in _outcomes(entries, made.checks):
-                after, results = _run(entries, made.then if held else made.otherwise, position)
-                if call.is_unknown or made.may_return(held, results):
-                    found.append((after, last if position is None else position))
-            return tuple(found)
+            next_states: list[State] = []
+            for held in _possible_outcomes(entries, transaction.checks):
+                after, results = _run(entries, transaction.then if held else transaction.otherwise, position)
+                if call.is_unknown or transaction.may_return(held, results):
+                    next_states.append((after, last if position is None else position))
+            return tuple(next_states)
 
         return Effect(step, lazy=call.op == "put")
 
@@ -173,151 +177,167 @@ class KvModel(Model):
         seen: dict[tuple[str, str], tuple[int, int]] = {}
         for move in moves:
             if move.end is not None and move.call.op == "transact":
-                for part, at in _shown(move.call, self._transaction(move.call)):
-                    seen[part] = (at, min(move.end, seen.get(part, (at, move.end))[1]))
+                for part, seen_revision in _observed_entries(move.call, self._transaction(move.call)):
+                    seen[part] = (seen_revision, min(move.end, seen.get(part, (seen_revision, move.end))[1]))
         written = [
-            [] if move.call.op in _QUERIES else _written(self._transaction(move.call)) for move in moves
+            [] if move.call.op in _QUERIES else _possible_writes(self._transaction(move.call))
+            for move in moves
         ]
         writers = Counter(part for parts in written for part in parts)
-        for place, (move, parts) in enumerate(zip(moves, written, strict=True)):
-            got = next((seen[part] for part in parts if part in seen and writers[part] == 1), None)
-            if move.call.is_unknown and got is not None:
-                move.call.position = got[0]
-                moves[place] = Move(move.call, self.effect(move.call))
-                moves[place].end = got[1]
+        for index, (move, parts) in enumerate(zip(moves, written, strict=True)):
+            observation = next((seen[part] for part in parts if part in seen and writers[part] == 1), None)
+            if move.call.is_unknown and observation is not None:
+                move.call.position = observation[0]
+                moves[index] = Move(move.call, self.effect(move.call))
+                moves[index].end = observation[1]
         return moves
 
     def show(self, state: State) -> str:
         return "{" + ", ".join([f"{entry.key}: {entry.value}" for entry in state[0]]) + "}"
 
 
-def _look(call: Call) -> Effect:
+def _read_effect(call: Call) -> Effect:
     """Returns the effect of a read. A read at an earlier revision is accepted in any state, because the
     workload itself compares it with the state at that revision."""
     if len(call.args) > 1:
-        return looks(lambda state: True)
-    place = _place(call, call.args[0])
+        return query_effect(lambda state: True)
+    encoded_key = _encode_call_key(call, call.args[0])
     if call.op == "contains":
-        there = truth(call)
-        return looks(lambda state: (_find(state[0], place) is not None) is there)
+        is_present = bool_result(call)
+        return query_effect(lambda state: (_find(state[0], encoded_key) is not None) is is_present)
     value = freeze(call.result)
 
-    def is_it(state: State) -> bool:
-        entry = _find(state[0], place)
+    def has_value(state: State) -> bool:
+        entry = _find(state[0], encoded_key)
         return (NULL if entry is None else entry.value) == value
 
-    return looks(is_it)
+    return query_effect(has_value)
 
 
-def _written(made: Transaction) -> list[tuple[str, str]]:
+def _possible_writes(transaction: Transaction) -> list[tuple[str, str]]:
     """The keys and values, frozen, that a transaction may write."""
-    return [(step.key, step.value) for step in (*made.then, *made.otherwise) if step.name == "put"]
+    return [
+        (step.key, step.value) for step in (*transaction.then, *transaction.otherwise) if step.name == "put"
+    ]
 
 
-def _shown(call: Call, made: Transaction) -> Iterator[tuple[tuple[str, str], int]]:
+def _observed_entries(call: Call, transaction: Transaction) -> Iterator[tuple[tuple[str, str], int]]:
     """The keys and values, frozen, that a transaction has read, with their revisions."""
-    got = call.result
-    for step, result in zip(made.then if got["held"] else made.otherwise, got["results"], strict=False):
+    outcome = call.result
+    for step, result in zip(
+        transaction.then if outcome["held"] else transaction.otherwise, outcome["results"], strict=False
+    ):
         if step.name == "get" and isinstance(result, dict):
             items = result["items"] if step.end else [(None, result)]
             for key, entry in items:
                 yield (freeze(key) if step.end else step.key, freeze(entry["value"])), entry["revision"]
 
 
-def _transaction(call: Call) -> Transaction:
-    args, got = call.args, call.result
+def _parse_transaction(call: Call) -> Transaction:
+    args, recorded = call.args, call.result
     if call.op == "transact":
         if not all(isinstance(part, list) for part in args):
             raise BadResult(call, "its arguments must be arrays")
-        if not call.is_unknown and (not isinstance(got, dict) or not isinstance(got.get("results"), list)):
+        if not call.is_unknown and (
+            not isinstance(recorded, dict) or not isinstance(recorded.get("results"), list)
+        ):
             raise BadResult(call, "its result must have held, revision and results")
-        checks = [_made_check(call, words) for words in args[0]]
-        then, otherwise = ([_made_step(call, words) for words in steps] for steps in (*args[1:], [])[:2])
-        return Transaction(checks, then, otherwise, lambda held, results: _agrees(got, held, results))
+        checks = [_parse_check(call, words) for words in args[0]]
+        then, otherwise = ([_parse_step(call, words) for words in steps] for steps in (*args[1:], [])[:2])
+        return Transaction(
+            checks, then, otherwise, lambda held, results: _matches_outcome(recorded, held, results)
+        )
     if call.op == "clear":
-        return Transaction([], [Step("remove", b"", _BEYOND)], [], lambda held, results: True)
+        return Transaction([], [Step("remove", b"", _AFTER_ALL_KEYS)], [], lambda held, results: True)
     key = args[0]
     if call.op == "remove":
-        gone = [_made_check(call, [key, "revision", "=", args[1]])] if len(args) > 1 else []
+        revision_checks = [_parse_check(call, [key, "revision", "=", args[1]])] if len(args) > 1 else []
         return Transaction(
-            gone,
-            [_made_step(call, ["remove", key])],
+            revision_checks,
+            [_parse_step(call, ["remove", key])],
             [],
-            lambda held, results: truth(call) is (held and results[0]),
+            lambda held, results: bool_result(call) is (held and results[0]),
         )
-    put = [_made_step(call, ["put", *args[:2]])]
+    put = [_parse_step(call, ["put", *args[:2]])]
     if call.op == "put":
         return Transaction([], put, [], lambda held, results: True)
     check = [key, "exists", "=", False] if call.op == "put_if_absent" else [key, "revision", "=", args[2]]
-    return Transaction([_made_check(call, check)], put, [], lambda held, results: truth(call) is held)
+    return Transaction([_parse_check(call, check)], put, [], lambda held, results: bool_result(call) is held)
 
 
-def _made_check(call: Call, words: Any) -> tuple[bytes, str, str, Any]:
+def _parse_check(call: Call, words: Any) -> tuple[bytes, str, str, Any]:
     try:
-        key, what, relation, given = words
+        key, field, relation, operand = words
     except (TypeError, ValueError):
         raise BadResult(call, "a check is an array of key, what, relation and value") from None
-    return _place(call, key), what, relation, freeze(given) if what == "value" else given
+    return _encode_call_key(call, key), field, relation, freeze(operand) if field == "value" else operand
 
 
-def _made_step(call: Call, words: Any) -> Step:
+def _parse_step(call: Call, words: Any) -> Step:
     match words:
         case ["put", key, value]:
-            return Step("put", _place(call, key), b"", freeze(key), freeze(value))
+            return Step("put", _encode_call_key(call, key), b"", freeze(key), freeze(value))
         case ["get" | "remove" as name, key]:
-            return Step(name, _place(call, key), b"", freeze(key))
+            return Step(name, _encode_call_key(call, key), b"", freeze(key))
         case ["get prefix" | "remove prefix" as name, prefix]:
             bounds = Bounds.with_prefix(prefix)
         case ["get range" | "remove range" as name, start, end]:
             bounds = Bounds.between(start, end)
         case _:
             raise BadResult(call, f"{words} is no step")
-    return Step(name.partition(" ")[0], bounds.start, bounds.end or _BEYOND)
+    return Step(name.partition(" ")[0], bounds.start, bounds.end or _AFTER_ALL_KEYS)
 
 
-def _agrees(got: Any, held: bool, results: list[Any]) -> bool:
+def _matches_outcome(recorded: Any, held: bool, results: list[Any]) -> bool:
     """Returns whether a transaction's recorded result equals the model's ``held`` and ``results``."""
-    if got["held"] is not held or len(got["results"]) != len(results):
+    if recorded["held"] is not held or len(recorded["results"]) != len(results):
         return False
-    return all(_fits(mine, theirs) for mine, theirs in zip(results, got["results"], strict=True))
-
-
-def _fits(mine: Any, got: Any) -> bool:
-    if isinstance(mine, Entry):
-        return (
-            isinstance(got, dict)
-            and freeze(got["value"]) == mine.value
-            and got["changes"] == mine.changes
-            and mine.revision in (None, got["revision"])
-            and mine.created in (None, got["created"])
-        )
-    if not isinstance(mine, tuple):
-        return bool(mine is got)
-    items = got["items"] if isinstance(got, dict) else []
-    return len(items) == len(mine) and all(
-        freeze(key) == entry.key and _fits(entry, shown)
-        for entry, (key, shown) in zip(mine, items, strict=True)
+    return all(
+        _matches_result(expected, actual)
+        for expected, actual in zip(results, recorded["results"], strict=True)
     )
 
 
-def _outcomes(entries: Entries, checks: Sequence[Any]) -> list[bool]:
+def _matches_result(expected: Any, recorded: Any) -> bool:
+    if isinstance(expected, Entry):
+        return (
+            isinstance(recorded, dict)
+            and freeze(recorded["value"]) == expected.value
+            and recorded["changes"] == expected.changes
+            and expected.revision in (None, recorded["revision"])
+            and expected.created in (None, recorded["created"])
+        )
+    if not isinstance(expected, tuple):
+        return bool(expected is recorded)
+    items = recorded["items"] if isinstance(recorded, dict) else []
+    return len(items) == len(expected) and all(
+        freeze(key) == entry.key and _matches_result(entry, shown)
+        for entry, (key, shown) in zip(expected, items, strict=True)
+    )
+
+
+def _possible_outcomes(entries: Entries, checks: Sequence[Any]) -> list[bool]:
     """Returns the possible answers to whether all checks hold: both True and False if that depends on an
     unknown revision."""
-    found = [_check(_find(entries, place), *rest) for place, *rest in checks]
-    if False in found:
+    verdicts = [_check(_find(entries, place), *rest) for place, *rest in checks]
+    if False in verdicts:
         return [False]
-    return [True, False] if None in found else [True]
+    return [True, False] if None in verdicts else [True]
 
 
-def _check(entry: Entry | None, what: str, relation: str, given: Any) -> bool | None:
-    if what == "exists":
-        return (entry is not None) is given
-    if what == "value":
-        return (entry is not None and entry.value == given) is (relation == "=")
-    own = 0 if entry is None else getattr(entry, what)
-    if own is None:
+def _check(entry: Entry | None, field: str, relation: str, expected: Any) -> bool | None:
+    if field == "exists":
+        return (entry is not None) is expected
+    if field == "value":
+        return (entry is not None and entry.value == expected) is (relation == "=")
+    actual = 0 if entry is None else getattr(entry, field)
+    if actual is None:
         return None
-    return bool({"=": own == given, "!=": own != given, "<": own < given, ">": own > given}[relation])
+    return bool(
+        {"=": actual == expected, "!=": actual != expected, "<": actual < expected, ">": actual > expected}[
+            relation
+        ]
+    )
 
 
 def _run(entries: Entries, steps: Sequence[Step], position: int | None) -> tuple[Entries, list[Any]]:
@@ -328,31 +348,35 @@ def _run(entries: Entries, steps: Sequence[Step], position: int | None) -> tuple
             old = _find(entries, first)
             created, changes = (position, 1) if old is None else (old.created, old.changes + 1)
             new = Entry(first, key, value, revision=position, created=created, changes=changes)
-            entries = tuple(sorted([*(entry for entry in entries if entry.place != first), new], key=_first))
+            entries = tuple(
+                sorted([*(entry for entry in entries if entry.place != first), new], key=_sort_key)
+            )
             results.append(None)
             continue
-        found = [entry for entry in entries if (first <= entry.place < end if end else entry.place == first)]
+        matches = [
+            entry for entry in entries if (first <= entry.place < end if end else entry.place == first)
+        ]
         if name == "remove":
-            if found:
-                entries = tuple([entry for entry in entries if entry not in found])
-            results.append(bool(found))
+            if matches:
+                entries = tuple([entry for entry in entries if entry not in matches])
+            results.append(bool(matches))
         else:
-            results.append(tuple(found[:READS_MAX]) if end else found[0] if found else None)
+            results.append(tuple(matches[:READS_MAX]) if end else matches[0] if matches else None)
     return entries, results
 
 
-def _first(entry: Entry) -> bytes:
+def _sort_key(entry: Entry) -> bytes:
     return entry.place
 
 
-def _find(entries: Entries, place: bytes) -> Entry | None:
+def _find(entries: Entries, encoded_key: bytes) -> Entry | None:
     for entry in entries:
-        if entry.place == place:
+        if entry.place == encoded_key:
             return entry
     return None
 
 
-def _place(call: Call, key: Any) -> bytes:
+def _encode_call_key(call: Call, key: Any) -> bytes:
     try:
         return encode_key(key)
     except TypeError as error:
@@ -382,57 +406,65 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
         case "put_leased", [_, _, lease] if f"lease {lease}" not in held:
             return "refused"
         case "put" | "put_leased", [key, value, *leased]:
-            new = (_place(call, key), freeze([key, value]), number(call, [*leased, 0][0], "the lease"))
+            new = (
+                _encode_call_key(call, key),
+                freeze([key, value]),
+                require_int(call, [*leased, 0][0], "the lease"),
+            )
             held["entries"] = tuple(sorted([new, *(one for one in entries if one[0] != new[0])]))
-            return _made(held, call, "revision", held["entries"])
+            return _store_at_revision(held, call, "revision", held["entries"])
         case ("listed", []) | ("items", [None]):
             return [json.loads(item) for _, item, _ in entries]
-        case "items", [int(at)]:
-            if at < oldest:
+        case "items", [int(at_revision)]:
+            if at_revision < oldest:
                 return "compacted"
-            then = held.get(f"revision {at}")
-            return ANY if then is None else [json.loads(item) for _, item, _ in then]
-        case "compact", [int(at)]:
-            held["oldest"] = max(oldest, at)
+            past_entries = held.get(f"revision {at_revision}")
+            return ANY if past_entries is None else [json.loads(item) for _, item, _ in past_entries]
+        case "compact", [int(at_revision)]:
+            held["oldest"] = max(oldest, at_revision)
             return None
         case "keep_history", [int() | float() | None as seconds]:
             held["seconds"] = seconds and float(seconds)
             return None
         case "history", _:
             latest = call.result.get("latest") if isinstance(call.result, dict) else None
-            latest = max(last, number(call, latest, "the latest revision"))
+            latest = max(last, require_int(call, latest, "the latest revision"))
             return {"oldest": oldest, "latest": latest, "seconds": held.get("seconds")}
     return _execute_on_leases(held, call)
 
 
-def _execute_on_leases(held: dict[str, Any], call: Call) -> Any:
-    entries, unnamed = held.get("entries", ()), held.get("unnamed", 0)
+def _execute_on_leases(state: dict[str, Any], call: Call) -> Any:
+    entries, unnamed = state.get("entries", ()), state.get("unnamed", 0)
     match call.op, call.args:
         case "grant", [int(ttl)]:
-            held["unnamed"] = unnamed + call.is_unknown
-            return _made(held, call, "lease", ttl)
+            state["unnamed"] = unnamed + call.is_unknown
+            return _store_at_revision(state, call, "lease", ttl)
         case "renew", [lease]:
-            return f"lease {lease}" in held
+            return f"lease {lease}" in state
         case "lease", [lease]:
-            return lease_info(call, held.get(f"lease {lease}"))
+            return lease_info(call, state.get(f"lease {lease}"))
         case "lease_keys", [lease]:
-            return [json.loads(item)[0] for _, item, of in entries if of == lease]
+            return [json.loads(item)[0] for _, item, entry_lease in entries if entry_lease == lease]
         case "revoke", [lease]:
-            held["entries"] = tuple(one for one in entries if one[2] != lease)
-            return held.pop(f"lease {lease}", None) is not None
+            state["entries"] = tuple(one for one in entries if one[2] != lease)
+            return state.pop(f"lease {lease}", None) is not None
         case "leases", _:
-            named = {name.removeprefix("lease ") for name in held if name.startswith("lease ")}
-            shown = frozen_list(call, call.result)
-            return ANY if named.issubset(shown) and len(shown) == len(named) + unnamed else REFUSED
-    raise unknown(call)
+            named = {name.removeprefix("lease ") for name in state if name.startswith("lease ")}
+            returned_leases = frozen_list(call, call.result)
+            return (
+                ANY
+                if named.issubset(returned_leases) and len(returned_leases) == len(named) + unnamed
+                else REFUSED
+            )
+    raise unsupported_error(call)
 
 
-def _made(held: dict[str, Any], call: Call, what: str, content: Any) -> Any:
+def _store_at_revision(state: dict[str, Any], call: Call, prefix: str, content: Any) -> Any:
     """Stores ``content`` under the revision that the call returned. A lease id is also a revision."""
     if not call.is_unknown:
-        if type(call.result) is not int or call.result <= held.get("last", 0):
+        if type(call.result) is not int or call.result <= state.get("last", 0):
             return REFUSED
-        held["last"], held[f"{what} {call.result}"] = call.result, content
+        state["last"], state[f"{prefix} {call.result}"] = call.result, content
     return ANY
 
 

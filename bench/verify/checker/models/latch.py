@@ -9,7 +9,7 @@ from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import Effect, Model, State, States, looks, number
+from quorate.bench.verify.checker.moves import Effect, Model, State, States, query_effect, require_int
 
 
 class LatchModel(Model):
@@ -20,18 +20,18 @@ class LatchModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "wait":
-                return looks(lambda count: call.is_unknown or count == 0)
+                return query_effect(lambda count: call.is_unknown or count == 0)
             case "count":
-                returned = number(call, call.result)
-                return looks(lambda count: count == returned)
+                returned = require_int(call, call.result)
+                return query_effect(lambda count: count == returned)
             case "reset":
-                given = call.args[0] if call.args else None
-                to = 1 if given is None else number(call, given, "the count")
-                return Effect(lambda count: (to,))
-        by = number(call, call.args[0], "the number") if call.args else 1
+                argument = call.args[0] if call.args else None
+                new_count = 1 if argument is None else require_int(call, argument, "the count")
+                return Effect(lambda count: (new_count,))
+        decrement = require_int(call, call.args[0], "the number") if call.args else 1
 
         def step(count: State) -> States:
-            after = max(0, count - by)
+            after = max(0, count - decrement)
             return (after,) if call.is_unknown or after == call.result else ()
 
         return Effect(step)

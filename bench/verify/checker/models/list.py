@@ -17,13 +17,13 @@ from quorate.bench.verify.checker.moves import (
     Move,
     State,
     Step,
+    bool_result,
+    change_step,
     freeze,
     frozen_list,
-    number,
-    require,
-    revised,
+    require_int,
+    require_observed_writes,
     revision,
-    truth,
 )
 
 
@@ -37,10 +37,10 @@ class ListModel(Model):
         query = _list_query(call)
         if query is not None:
             return Effect(query, changes=False)
-        return Effect(revised(_list_change(call), _list_revision(call)), lazy=False)
+        return Effect(change_step(_list_change(call), _list_revision(call)), lazy=False)
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        require(moves, _given, _seen)
+        require_observed_writes(moves, _written_values, _observed_values)
         return moves
 
     def show(self, state: State) -> str:
@@ -55,37 +55,37 @@ def _list_query(call: Call) -> Step | None:
     args = call.args
     match call.op:
         case "get":
-            at, returned = number(call, args[0], "the index"), freeze(call.result)
-            return _shows(lambda held: _has(held, at) and held[at] == returned)
+            index, returned = require_int(call, args[0], "the index"), freeze(call.result)
+            return _query_step(lambda held: _has_index(held, index) and held[index] == returned)
         case "index":
-            value, start = freeze(args[0]), number(call, args[1], "the start") if args[1:] else 0
-            at_or_none = None if call.result is None else number(call, call.result)
-            return _shows(lambda held: _find(held, value, start) == at_or_none)
+            value, start = freeze(args[0]), require_int(call, args[1], "the start") if args[1:] else 0
+            found_index = None if call.result is None else require_int(call, call.result)
+            return _query_step(lambda held: _find(held, value, start) == found_index)
         case "size":
-            size = number(call, call.result)
-            return _shows(lambda held: len(held) == size)
+            size = require_int(call, call.result)
+            return _query_step(lambda held: len(held) == size)
         case "slice":
-            shown = frozen_list(call, call.result)
-            begin = number(call, args[0], "the start") if args else 0
-            end = None if len(args) < 2 or args[1] is None else number(call, args[1], "the end")
-            return _shows(lambda held: held[begin:end] == shown)
-        case "remove" if not call.is_unknown and not truth(call):
-            gone = freeze(args[0])
-            return _shows(lambda held: gone not in held)
+            returned_slice = frozen_list(call, call.result)
+            begin = require_int(call, args[0], "the start") if args else 0
+            end = None if len(args) < 2 or args[1] is None else require_int(call, args[1], "the end")
+            return _query_step(lambda held: held[begin:end] == returned_slice)
+        case "remove" if not call.is_unknown and not bool_result(call):
+            element = freeze(args[0])
+            return _query_step(lambda held: element not in held)
         case _:
             return None
 
 
-def _shows(is_true: Callable[[tuple[str, ...]], bool]) -> Step:
+def _query_step(is_true: Callable[[tuple[str, ...]], bool]) -> Step:
     return lambda state: (state,) if is_true(state[0]) else ()
 
 
-def _has(held: tuple[str, ...], at: int) -> bool:
-    return -len(held) <= at < len(held)
+def _has_index(elements: tuple[str, ...], index: int) -> bool:
+    return -len(elements) <= index < len(elements)
 
 
-def _find(held: tuple[str, ...], value: str, start: int) -> int | None:
-    return held.index(value, start) if value in held[start:] else None
+def _find(elements: tuple[str, ...], value: str, start: int) -> int | None:
+    return elements.index(value, start) if value in elements[start:] else None
 
 
 def _list_change(call: Call) -> Callable[[tuple[str, ...]], tuple[str, ...] | None]:
@@ -98,37 +98,37 @@ def _list_change(call: Call) -> Callable[[tuple[str, ...]], tuple[str, ...] | No
             extended = frozen_list(call, args[0], "what is appended")
             return lambda held: held + extended
         case "insert":
-            at, inserted = number(call, args[0], "the index"), freeze(args[1])
-            return lambda held: (*held[:at], inserted, *held[at:])
+            insert_index, inserted = require_int(call, args[0], "the index"), freeze(args[1])
+            return lambda held: (*held[:insert_index], inserted, *held[insert_index:])
         case "set":
-            place, value = number(call, args[0], "the index"), freeze(args[1])
-            return lambda held: _set(held, place, value)
+            set_index, value = require_int(call, args[0], "the index"), freeze(args[1])
+            return lambda held: _set(held, set_index, value)
         case "pop":
-            index = number(call, args[0], "the index") if args else -1
+            index = require_int(call, args[0], "the index") if args else -1
             returned = None if call.is_unknown else freeze(call.result)
             return lambda held: _pop(held, index, returned)
         case "remove":
-            gone = freeze(args[0])
-            return lambda held: _pop(held, held.index(gone), gone) if gone in held else None
+            element = freeze(args[0])
+            return lambda held: _pop(held, held.index(element), element) if element in held else None
         case _:
             return lambda held: ()
 
 
-def _set(held: tuple[str, ...], at: int, value: str) -> tuple[str, ...] | None:
-    if not _has(held, at):
+def _set(elements: tuple[str, ...], index: int, value: str) -> tuple[str, ...] | None:
+    if not _has_index(elements, index):
         return None
-    at %= len(held)
-    return (*held[:at], value, *held[at + 1 :])
+    index %= len(elements)
+    return (*elements[:index], value, *elements[index + 1 :])
 
 
-def _pop(held: tuple[str, ...], at: int, returned: str | None) -> tuple[str, ...] | None:
-    if not _has(held, at) or (returned is not None and held[at] != returned):
+def _pop(elements: tuple[str, ...], index: int, returned: str | None) -> tuple[str, ...] | None:
+    if not _has_index(elements, index) or (returned is not None and elements[index] != returned):
         return None
-    at %= len(held)
-    return (*held[:at], *held[at + 1 :])
+    index %= len(elements)
+    return (*elements[:index], *elements[index + 1 :])
 
 
-def _given(call: Call) -> list[str]:
+def _written_values(call: Call) -> list[str]:
     match call.op:
         case "append":
             return [freeze(call.args[0])]
@@ -140,7 +140,7 @@ def _given(call: Call) -> list[str]:
             return []
 
 
-def _seen(call: Call) -> list[str]:
+def _observed_values(call: Call) -> list[str]:
     match call.op:
         case "get" | "pop":
             return [freeze(call.result)]

@@ -29,12 +29,12 @@ from quorate.bench.verify.checker.moves import (
     State,
     States,
     Step,
-    looks,
-    number,
-    truth,
+    bool_result,
+    query_effect,
+    require_int,
 )
-from quorate.bench.verify.checker.plain import ANY, REFUSED, unknown
-from quorate.bench.verify.checker.staged import StagedModel, shown, token_of
+from quorate.bench.verify.checker.plain import ANY, REFUSED, unsupported_error
+from quorate.bench.verify.checker.staged import StagedModel, expected_token, token_of
 
 FREE: Final = (0, 0, False)
 _UNKNOWN: Final = 0
@@ -49,16 +49,16 @@ class GrantsModel(Model):
         """For each token, the line of the history after which its lease may be lost."""
         for call in calls:
             if call.op == "expire":
-                token = number(call, call.args[0], "the token")
+                token = require_int(call, call.args[0], "the token")
                 self._expiries[token] = min(call.line, self._expiries.get(token, call.line))
         self._waits: Final = [call for call in calls if call.op in ("acquire", "campaign", "read", "write")]
 
-    def _is_crowded(self, call: Call) -> bool:
+    def _may_have_waiter(self, call: Call) -> bool:
         """Returns whether another call may have been waiting during this call. In that case, a released lock
         or permit goes to the waiting call."""
         return any(
-            one.line < (call.end_line or 0) and (one.is_unknown or (one.end_line or 0) > call.line)
-            for one in self._waits
+            waiter.line < (call.end_line or 0) and (waiter.is_unknown or (waiter.end_line or 0) > call.line)
+            for waiter in self._waits
         )
 
     def _may_be_lost(self, token: int, call: Call) -> bool:
@@ -69,9 +69,9 @@ class GrantsModel(Model):
     def _check(self, call: Call, holds: Callable[[State, int], bool]) -> Effect:
         """Returns the effect of a ``check``. It passes only while the grant is held, and fails only if the
         grant has ended or its lease may be lost."""
-        token, has_passed = number(call, call.args[0], "the token"), truth(call)
+        token, has_passed = require_int(call, call.args[0], "the token"), bool_result(call)
         is_excused = not has_passed and self._may_be_lost(token, call)
-        return looks(lambda state: is_excused or holds(state, token) == has_passed)
+        return query_effect(lambda state: is_excused or holds(state, token) == has_passed)
 
 
 class LockModel(GrantsModel):
@@ -93,9 +93,11 @@ class LockModel(GrantsModel):
             case "check":
                 return self._check(call, lambda state, token: state[0] == token)
             case "expire":
-                return Effect(_ends(number(call, call.args[0], "the token")))
+                return Effect(_end_grant_step(require_int(call, call.args[0], "the token")))
             case _:
-                return Effect(_names_holder(None if call.result is None else _token(call, call.result)))
+                return Effect(
+                    _holder_query_step(None if call.result is None else _parse_token(call, call.result))
+                )
 
     def show(self, state: State) -> str:
         token, last, loose = state
@@ -105,30 +107,30 @@ class LockModel(GrantsModel):
 
     def _acquire(self, call: Call) -> Effect:
         if call.is_unknown:
-            return Effect(lambda state: tuple((_UNKNOWN, free[1], True) for free in _free(state)))
+            return Effect(lambda state: tuple((_UNKNOWN, free[1], True) for free in _free_states(state)))
         if call.result is None and call.op == "try_acquire":
-            if self._is_crowded(call):
+            if self._may_have_waiter(call):
                 return Effect(lambda state: (state,))
             return Effect(lambda state: (state,) if state[0] or state[2] else ())
-        token = _token(call, call.result)
+        token = _parse_token(call, call.result)
 
         def step(state: State) -> States:
-            return tuple((token, token, False) for free in _free(state) if token > free[1])
+            return tuple((token, token, False) for free in _free_states(state) if token > free[1])
 
         return Effect(step)
 
     def _release(self, call: Call) -> Effect:
-        token = number(call, call.args[0], "the token")
+        token = require_int(call, call.args[0], "the token")
         if call.is_unknown:
-            return Effect(_ends(token))
-        if truth(call):
-            return Effect(_released(token))
+            return Effect(_end_grant_step(token))
+        if bool_result(call):
+            return Effect(_release_step(token))
         if self._may_be_lost(token, call):
             return Effect(lambda state: (state,))
         return Effect(lambda state: (state,) if state[0] != token else ())
 
 
-def _free(state: State) -> States:
+def _free_states(state: State) -> States:
     """Returns the free state if the lock is free or its grant may have ended by itself. Otherwise returns no
     state."""
     if state[2]:
@@ -136,11 +138,11 @@ def _free(state: State) -> States:
     return () if state[0] else (state,)
 
 
-def _ends(token: int) -> Step:
+def _end_grant_step(token: int) -> Step:
     return lambda state: ((0, state[1], False),) if state[0] == token else ()
 
 
-def _released(token: int) -> Step:
+def _release_step(token: int) -> Step:
     """Returns the step in which the holder of ``token`` releases the lock. If the current token is unknown,
     it may be ``token``."""
 
@@ -153,19 +155,19 @@ def _released(token: int) -> Step:
     return step
 
 
-def _token(call: Call, result: Any) -> int:
+def _parse_token(call: Call, result: Any) -> int:
     """Returns the token in a result: the result itself, or its field ``token`` or ``term``."""
     if isinstance(result, dict):
         result = result.get("token", result.get("term"))
-    token = number(call, result, "the token")
+    token = require_int(call, result, "the token")
     if token < 1:
         raise BadResult(call, "a token must be above 0")
     return token
 
 
-def _names_holder(token: int | None) -> Step:
+def _holder_query_step(token: int | None) -> Step:
     if token is None:
-        return lambda state: tuple(_free(state))
+        return lambda state: tuple(_free_states(state))
 
     def step(state: State) -> States:
         held, last, loose = state
@@ -176,7 +178,7 @@ def _names_holder(token: int | None) -> Step:
     return step
 
 
-class LineModel(StagedModel):
+class WaitQueueModel(StagedModel):
     """A lock's holder and its queue of waiting calls, each stored as [token, data]. Candidates have distinct
     data."""
 
@@ -184,64 +186,64 @@ class LineModel(StagedModel):
     WAITS = ("acquire", "campaign")
     HOLDS = (*WAITS, "attend")
 
-    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+    def execute(self, state: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
         match call.op, args:
             case "acquire" | "campaign", _:
-                me = [token_of(call), args[0] if args else None]
+                waiter = [token_of(call), args[0] if args else None]
                 if not arrives:
-                    return self._serve(it, call, me)
-                it.line.append(me)
+                    return self._serve(state, call, waiter)
+                state.line.append(waiter)
                 return ANY
             case "release" | "resign" | "expire", [token]:
-                return self._end(it, token)
+                return self._end_grant(state, token)
             case "attend", [token]:
-                return True if it.holder and it.holder[0] == token else ANY
+                return True if state.holder and state.holder[0] == token else ANY
             case "holder", _:
-                return it.holder and {"token": shown(it.holder[0])}
+                return state.holder and {"token": expected_token(state.holder[0])}
             case "waiting", _:
-                return len(it.line)
+                return len(state.line)
             case "leadership", _:
                 return {
-                    "leader": it.holder and {"data": it.holder[1]},
-                    "term": shown(it.holder[0]) if it.holder else 0,
-                    "candidates": [{"data": data} for _, data in it.line],
+                    "leader": state.holder and {"data": state.holder[1]},
+                    "term": expected_token(state.holder[0]) if state.holder else 0,
+                    "candidates": [{"data": data} for _, data in state.line],
                 }
             case "anoint" | "promote" | "demote" | "evict", [{"data": data}]:
-                return self._move(it, call.op, data)
-        raise unknown(call)
+                return self._move_candidate(state, call.op, data)
+        raise unsupported_error(call)
 
-    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+    def abandon(self, state: SimpleNamespace, call: Call, is_lost: bool) -> None:
         token = call.args[0] if call.op == "attend" else token_of(call)
-        it.line = [one for one in it.line if one[0] != token]
-        self._end(it, token)
+        state.line = [one for one in state.line if one[0] != token]
+        self._end_grant(state, token)
 
-    def _serve(self, it: SimpleNamespace, call: Call, me: list[Any]) -> Any:
+    def _serve(self, state: SimpleNamespace, call: Call, waiter: list[Any]) -> Any:
         if not call.is_unknown and call.result is None:  # The candidate was evicted.
-            return REFUSED if me in (it.holder, *it.line) else None
-        if it.holder is None and it.line[:1] == [me]:
-            it.holder = it.line.pop(0)
-        if it.holder != me or 0 <= me[0] <= it.last:
+            return REFUSED if waiter in (state.holder, *state.line) else None
+        if state.holder is None and state.line[:1] == [waiter]:
+            state.holder = state.line.pop(0)
+        if state.holder != waiter or 0 <= waiter[0] <= state.last:
             return REFUSED
-        it.last = max(it.last, me[0])
+        state.last = max(state.last, waiter[0])
         return ANY
 
-    def _end(self, it: SimpleNamespace, token: int) -> bool:
-        if it.holder is None or it.holder[0] != token:
+    def _end_grant(self, state: SimpleNamespace, token: int) -> bool:
+        if state.holder is None or state.holder[0] != token:
             return False
-        it.holder = None
+        state.holder = None
         return True
 
-    def _move(self, it: SimpleNamespace, op: str, data: Any) -> bool:
-        if it.holder and it.holder[1] == data:
-            return op in ("anoint", "promote") or self._end(it, it.holder[0])
-        found = next((one for one in it.line if one[1] == data), None)
-        if found is None:
+    def _move_candidate(self, state: SimpleNamespace, op: str, data: Any) -> bool:
+        if state.holder and state.holder[1] == data:
+            return op in ("anoint", "promote") or self._end_grant(state, state.holder[0])
+        candidate = next((one for one in state.line if one[1] == data), None)
+        if candidate is None:
             return False
-        it.line.remove(found)
+        state.line.remove(candidate)
         if op == "anoint":
-            it.holder = found
+            state.holder = candidate
         elif op != "evict":
-            it.line.insert(0 if op == "promote" else len(it.line), found)
+            state.line.insert(0 if op == "promote" else len(state.line), candidate)
         return True
 
 
@@ -261,5 +263,5 @@ KIND: Final = Kind(
     model=LockModel,
     grants=frozenset({"acquire", "try_acquire"}),
     plain=frozenset(_PLAIN),
-    plain_model=LineModel(),
+    plain_model=WaitQueueModel(),
 )

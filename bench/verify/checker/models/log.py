@@ -23,10 +23,10 @@ from quorate.bench.verify.checker.moves import (
     States,
     freeze,
     frozen_list,
-    looks,
-    number,
+    query_effect,
+    require_int,
 )
-from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unknown
+from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unsupported_error
 
 
 class EntryModel(Model):
@@ -42,7 +42,7 @@ class EntryModel(Model):
             appended = freeze(call.args[0])
             return Effect(lambda state: (appended,) if state == ABSENT else ())
         if call.result is None:
-            return looks(lambda state: state == ABSENT)
+            return query_effect(lambda state: state == ABSENT)
         if not isinstance(call.result, dict) or "value" not in call.result:
             raise BadResult(call, "its result must be null or an object with a value")
         returned = freeze(call.result["value"])
@@ -60,28 +60,30 @@ def _index(call: Call) -> Any:
     """Returns the log index that a call refers to, or None for an append of unknown outcome."""
     if call.op != "append":
         return call.args[0]
-    return None if call.is_unknown else number(call, call.result)
+    return None if call.is_unknown else require_int(call, call.result)
 
 
-def _execute(held: dict[str, Any], call: Call) -> Any:
+def _execute(state: dict[str, Any], call: Call) -> Any:
     """Executes a call on the entries of a log and the positions of its consumers."""
-    values = held.setdefault("values", ())
-    first, end = held.setdefault("first", 0), len(values)
-    saved = dict(held.get("saved", ()))
+    values = state.setdefault("values", ())
+    first, end = state.setdefault("first", 0), len(values)
+    saved = dict(state.get("saved", ()))
     result: Any = ANY
     match call.op, call.args:
         case "append", [value]:
-            held["values"], result = (*values, freeze(value)), end
+            state["values"], result = (*values, freeze(value)), end
         case "retain", [entries]:
-            held["most"] = None if entries is None else number(call, entries, "the limit")
+            state["most"] = None if entries is None else require_int(call, entries, "the limit")
         case "listed", _:
             result = [[index, json.loads(values[index])] for index in range(first, end)]
         case "trim", [before]:
-            held["first"] = max(first, min(end, number(call, before, "the index")))
+            state["first"] = max(first, min(end, require_int(call, before, "the index")))
         case "size", _:
             result = end - first
         case "save", [consumer, index]:
-            saved[freeze(consumer)] = max(saved.get(freeze(consumer), 0), number(call, index, "the index"))
+            saved[freeze(consumer)] = max(
+                saved.get(freeze(consumer), 0), require_int(call, index, "the index")
+            )
         case "saved", [consumer]:
             result = saved.get(freeze(consumer))
         case "forget", [consumer]:
@@ -90,10 +92,10 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
             pairs = sorted(f"[{consumer},{index}]" for consumer, index in saved.items())
             result = ANY if sorted(frozen_list(call, call.result)) == pairs else REFUSED
         case _:
-            raise unknown(call)
-    if held.get("most"):
-        held["first"] = max(held["first"], len(held["values"]) - held["most"])
-    held["saved"] = tuple(sorted(saved.items()))
+            raise unsupported_error(call)
+    if state.get("most"):
+        state["first"] = max(state["first"], len(state["values"]) - state["most"])
+    state["saved"] = tuple(sorted(saved.items()))
     return result
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import Effect, Model, State, States, looks, number
+from quorate.bench.verify.checker.moves import Effect, Model, State, States, query_effect, require_int
 
 
 class TallyModel(Model):
@@ -16,9 +16,9 @@ class TallyModel(Model):
 
     def effect(self, call: Call) -> Effect:
         if call.op == "ask":
-            returned = number(call, call.result or 0)
-            return looks(lambda total: total == returned)
-        added = number(call, call.args[1], "what is added")
+            returned = require_int(call, call.result or 0)
+            return query_effect(lambda total: total == returned)
+        added = require_int(call, call.args[1], "what is added")
 
         def step(total: State) -> States:
             after = total + added

@@ -31,7 +31,7 @@ from quorate.bench.verify.checker.moves import (
     State,
     Step,
     freeze,
-    number,
+    require_int,
     revision,
 )
 from quorate.bench.verify.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
@@ -51,40 +51,48 @@ class WholeMapModel(Model):
 
     def __init__(self, calls: Iterable[Call]) -> None:
         self._revealed: Final = {
-            freeze(call.args[0]) for call in calls if call.outcome != "fail" and _learned(call) is not None
+            freeze(call.args[0])
+            for call in calls
+            if call.outcome != "fail" and _revealed_revision(call) is not None
         }
         """The keys whose revision appears in the result of some call."""
 
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "size":
-                size = number(call, call.result)
+                size = require_int(call, call.result)
                 return Effect(lambda state: (state,) if len(state[0]) == size else ())
             case "items":
-                return _items(call)
+                return _items_effect(call)
             case "clear":
-                return Effect(_cleared(revision(call)), lazy=False)
+                return Effect(_clear_step(revision(call)), lazy=False)
             case _:
-                return self._of_key(call)
+                return self._key_effect(call)
 
-    def _of_key(self, call: Call) -> Effect:
+    def _key_effect(self, call: Call) -> Effect:
         key = freeze(call.args[0])
         inner = entry(call, call.args[1:])
         change = inner.step
-        learned = _learned(call)
-        after: Step = _kept
+        revealed_revision = _revealed_revision(call)
+        record_change: Step = _keep_state
         if not KIND.operations[call.op].is_query and call.result is not False:
-            after = _changed(key, revision(call, result=call.op == "put"), key in self._revealed)
+            record_change = _record_change_step(
+                key, revision(call, result=call.op == "put"), key in self._revealed
+            )
 
         def step(state: State) -> tuple[State, ...]:
-            between = state if learned is None else _learn(state, key, learned)
+            between = (
+                state
+                if revealed_revision is None
+                else _apply_revealed_revision(state, key, revealed_revision)
+            )
             if between is None:
                 return ()
             held = dict(between[0])
             return tuple(
-                done
+                next_state
                 for cell in change(held.get(key, EMPTY))
-                for done in after((_with(held, key, cell), *between[1:]))
+                for next_state in record_change((_with_cell(held, key, cell), *between[1:]))
             )
 
         # A revealed revision fixes the order among changes of other keys, so the change cannot come later.
@@ -95,64 +103,68 @@ class WholeMapModel(Model):
         return "{" + ", ".join(f"{key}: {cell[0]}" for key, cell in state[0]) + "}"
 
 
-def _learned(call: Call) -> int | None:
+def _revealed_revision(call: Call) -> int | None:
     """The revision of the previous entry, if the call reveals it."""
     match call.op:
         case "get":
             return call.position
         case "entry" | "get_and_put" if isinstance(call.result, dict):
-            at = call.result.get("revision")
-            return None if at is None else number(call, at, "the revision")
+            entry_revision = call.result.get("revision")
+            return None if entry_revision is None else require_int(call, entry_revision, "the revision")
         case "check" if call.result is True:
-            return number(call, call.args[1], "the revision") or None
+            return require_int(call, call.args[1], "the revision") or None
         case "replace" if call.result is not False:
-            return number(call, call.args[2], "the revision")
+            return require_int(call, call.args[2], "the revision")
         case "remove" if call.result is not False and len(call.args) > 1 and call.args[1] is not None:
-            return number(call, call.args[1], "the revision")
+            return require_int(call, call.args[1], "the revision")
         case _:
             return None
 
 
-def _learn(state: State, key: str, at: int) -> State | None:
+def _apply_revealed_revision(state: State, key: str, entry_revision: int) -> State | None:
     """Returns the state after the revision of ``key`` is revealed, or None if the entry cannot have that
     revision."""
     cells, order, floor = state
-    place = next((number for number, (other, _) in enumerate(order) if other == key), None)
-    if place is None:
+    index = next((number for number, (other, _) in enumerate(order) if other == key), None)
+    if index is None:
         return state
     held = dict(cells)
-    value, not_these, low = held[key]
-    high = order[place][1]
-    if at <= low or at in not_these or (high and at >= high):
+    value, excluded, low = held[key]
+    high = order[index][1]
+    if entry_revision <= low or entry_revision in excluded or (high and entry_revision >= high):
         return None
-    held[key] = (value, at, at)
-    for later, _ in order[place + 1 :]:
+    held[key] = (value, entry_revision, entry_revision)
+    for later, _ in order[index + 1 :]:
         other, unknown, above = held[later]
-        held[later] = (other, unknown, max(above, at))
-    return _sorted(held), (*_below(order[:place], at), *order[place + 1 :]), max(floor, at)
+        held[later] = (other, unknown, max(above, entry_revision))
+    return (
+        _sort_entries(held),
+        (*_cap_revisions(order[:index], entry_revision), *order[index + 1 :]),
+        max(floor, entry_revision),
+    )
 
 
-def _below(order: Order, at: int) -> Order:
-    return tuple((key, min(high, at) if high else at) for key, high in order)
+def _cap_revisions(order: Order, limit: int) -> Order:
+    return tuple((key, min(high, limit) if high else limit) for key, high in order)
 
 
-def _with(held: dict[str, Cell], key: str, cell: Cell) -> Entries:
+def _with_cell(held: dict[str, Cell], key: str, cell: Cell) -> Entries:
     """Returns the entries with the cell of ``key`` replaced, or removed if the new cell is absent."""
     changed = {**held, key: cell}
     if cell[0] == ABSENT:
         del changed[key]
-    return _sorted(changed)
+    return _sort_entries(changed)
 
 
-def _sorted(held: dict[str, Cell]) -> Entries:
-    return tuple(sorted(held.items(), key=lambda item: item[0]))
+def _sort_entries(cells: dict[str, Cell]) -> Entries:
+    return tuple(sorted(cells.items(), key=lambda item: item[0]))
 
 
-def _kept(state: State) -> tuple[State, ...]:
+def _keep_state(state: State) -> tuple[State, ...]:
     return (state,)
 
 
-def _changed(key: str, position: int | None, is_revealed: bool) -> Step:
+def _record_change_step(key: str, position: int | None, is_revealed: bool) -> Step:
     """Returns a step that records ``key`` as the most recently changed entry."""
 
     def step(state: State) -> tuple[State, ...]:
@@ -161,18 +173,18 @@ def _changed(key: str, position: int | None, is_revealed: bool) -> Step:
             return ()
         order = tuple(item for item in order if item[0] != key)
         if position is not None:
-            return ((cells, _below(order, position), position),)
+            return ((cells, _cap_revisions(order, position), position),)
         held = dict(cells)
         if key not in held:
             return ((cells, order, floor),)
-        value, at, _ = held[key]
+        value, entry_revision, _ = held[key]
         order = (*order, (key, 0)) if is_revealed else order
-        return ((_with(held, key, (value, at, floor)), order, floor),)
+        return ((_with_cell(held, key, (value, entry_revision, floor)), order, floor),)
 
     return step
 
 
-def _items(call: Call) -> Effect:
+def _items_effect(call: Call) -> Effect:
     if not isinstance(call.result, list) or not all(
         isinstance(row, list) and len(row) == 2 for row in call.result
     ):
@@ -181,7 +193,7 @@ def _items(call: Call) -> Effect:
     return Effect(lambda state: (state,) if [(key, cell[0]) for key, cell in state[0]] == returned else ())
 
 
-def _cleared(position: int | None) -> Step:
+def _clear_step(position: int | None) -> Step:
     def step(state: State) -> tuple[State, ...]:
         floor = state[2]
         if position is None:

@@ -19,15 +19,15 @@ from quorate.bench.verify.checker.moves import (
     Move,
     State,
     States,
+    bool_result,
+    change_step,
     freeze,
     frozen_list,
-    lists,
-    looks,
-    number,
-    require,
-    revised,
+    listing_effect,
+    query_effect,
+    require_int,
+    require_observed_writes,
     revision,
-    truth,
 )
 
 Values = tuple[str, ...]
@@ -40,13 +40,13 @@ class ValuesModel(Model):
     initial: State = ((), 0)
 
     def effect(self, call: Call) -> Effect:
-        condition = _condition(call)
+        condition = _read_condition(call)
         if condition is not None:
-            return looks(lambda state: condition(state[0]))
-        return Effect(revised(_change(call), revision(call)), lazy=call.op == "remove")
+            return query_effect(lambda state: condition(state[0]))
+        return Effect(change_step(_make_change(call), revision(call)), lazy=call.op == "remove")
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        require(moves, _given, _seen)
+        require_observed_writes(moves, _written_values, _observed_values)
         return moves
 
     def shown_order(self, moves: Sequence[Move]) -> Sequence[Move]:
@@ -54,11 +54,13 @@ class ValuesModel(Model):
         more than once."""
         putters: dict[str, list[Move]] = {}
         for move in moves:
-            for value in _given(move.call):
+            for value in _written_values(move.call):
                 putters.setdefault(value, []).append(move)
-        shown = max((_seen(move.call) for move in moves if move.call.op == "get"), key=len, default=[])
-        only = [putters[value][0] for value in shown if len(putters.get(value, ())) == 1]
-        return [move for move in only if move.call.op == "put"]
+        longest_result = max(
+            (_observed_values(move.call) for move in moves if move.call.op == "get"), key=len, default=[]
+        )
+        sole_writers = [putters[value][0] for value in longest_result if len(putters.get(value, ())) == 1]
+        return [move for move in sole_writers if move.call.op == "put"]
 
     def show(self, state: State) -> str:
         return "[" + ", ".join(state[0]) + "]"
@@ -72,22 +74,24 @@ class WholeMultimapModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "size":
-                size = number(call, call.result)
-                return looks(lambda state: sum([len(values) for _, values in state[0]]) == size)
+                size = require_int(call, call.result)
+                return query_effect(lambda state: sum([len(values) for _, values in state[0]]) == size)
             case "key_count":
-                count = number(call, call.result)
-                return looks(lambda state: len(state[0]) == count)
+                count = require_int(call, call.result)
+                return query_effect(lambda state: len(state[0]) == count)
             case "keys":
-                return lists(call, lambda held: (key for key, _ in held))
+                return listing_effect(call, lambda held: (key for key, _ in held))
             case "items":
-                return lists(call, lambda held: (f"[{key},{one}]" for key, values in held for one in values))
+                return listing_effect(
+                    call, lambda held: (f"[{key},{one}]" for key, values in held for one in values)
+                )
             case "clear":
-                return Effect(revised(lambda held: frozenset(), revision(call)), lazy=False)
+                return Effect(change_step(lambda held: frozenset(), revision(call)), lazy=False)
         key = freeze(call.args[0])
-        condition = _condition(call)
+        condition = _read_condition(call)
         if condition is not None:
-            return looks(lambda state: condition(dict(state[0]).get(key, ())))
-        change = _change(call)
+            return query_effect(lambda state: condition(dict(state[0]).get(key, ())))
+        change = _make_change(call)
 
         def step(state: State) -> States:
             held = dict(state[0])
@@ -96,7 +100,7 @@ class WholeMultimapModel(Model):
                 return ()
             if after:
                 held[key] = after
-            return tuple(revised(lambda _: frozenset(held.items()), revision(call))(state))
+            return tuple(change_step(lambda _: frozenset(held.items()), revision(call))(state))
 
         return Effect(step, lazy=False)
 
@@ -104,29 +108,29 @@ class WholeMultimapModel(Model):
         return "{" + ", ".join(f"{key}: [{', '.join(values)}]" for key, values in sorted(state[0])) + "}"
 
 
-def _given(call: Call) -> list[str]:
+def _written_values(call: Call) -> list[str]:
     """The values that a call may have added."""
     match call.op:
-        case "put" if call.is_unknown or truth(call):
+        case "put" if call.is_unknown or bool_result(call):
             return [freeze(call.args[1])]
         case "replace_values":
             return list(frozen_list(call, call.args[1], "the values"))
     return []
 
 
-def _seen(call: Call) -> list[str]:
+def _observed_values(call: Call) -> list[str]:
     """Returns the values whose presence a call of known outcome has observed."""
     match call.op:
         case "get":
             return list(frozen_list(call, call.result))
-        case "contains" if truth(call):
+        case "contains" if bool_result(call):
             return [freeze(call.args[1])]
-        case "put" | "remove" if truth(call) is (call.op == "remove"):
+        case "put" | "remove" if bool_result(call) is (call.op == "remove"):
             return [freeze(call.args[1])]
     return []
 
 
-def _condition(call: Call) -> Callable[[Values], bool] | None:
+def _read_condition(call: Call) -> Callable[[Values], bool] | None:
     """For a call that changed nothing, returns a predicate that the key's values must satisfy. Returns None
     if the call is a change."""
     match call.op:
@@ -134,21 +138,21 @@ def _condition(call: Call) -> Callable[[Values], bool] | None:
             returned = frozen_list(call, call.result)
             return lambda held: held == returned
         case "count":
-            count = number(call, call.result)
+            count = require_int(call, call.result)
             return lambda held: len(held) == count
         case "contains_key":
-            has_any = truth(call)
+            has_any = bool_result(call)
             return lambda held: bool(held) == has_any
         case "contains":
-            value, there = freeze(call.args[1]), truth(call)
-            return lambda held: (value in held) == there
-        case "put" | "remove" if not call.is_unknown and not truth(call):
+            value, is_present = freeze(call.args[1]), bool_result(call)
+            return lambda held: (value in held) == is_present
+        case "put" | "remove" if not call.is_unknown and not bool_result(call):
             value, was_put = freeze(call.args[1]), call.op == "put"
             return lambda held: (value in held) == was_put
     return None
 
 
-def _change(call: Call) -> Callable[[Values], Values | None]:
+def _make_change(call: Call) -> Callable[[Values], Values | None]:
     """Returns a function that maps a key's values to its values after the call. The function returns None if
     the call's result is impossible for those values."""
     match call.op:
@@ -156,11 +160,11 @@ def _change(call: Call) -> Callable[[Values], Values | None]:
             added = freeze(call.args[1])
             return lambda held: None if added in held else (*held, added)
         case "remove":
-            gone = freeze(call.args[1])
-            return lambda held: tuple(one for one in held if one != gone) if gone in held else None
-    returned = None if call.is_unknown else number(call, call.result)
-    given = frozen_list(call, call.args[1], "the values") if call.op == "replace_values" else ()
-    distinct = tuple(dict.fromkeys(given))
+            removed = freeze(call.args[1])
+            return lambda held: tuple(one for one in held if one != removed) if removed in held else None
+    returned = None if call.is_unknown else require_int(call, call.result)
+    new_values = frozen_list(call, call.args[1], "the values") if call.op == "replace_values" else ()
+    distinct = tuple(dict.fromkeys(new_values))
     return lambda held: distinct if returned in (None, len(held)) else None
 
 

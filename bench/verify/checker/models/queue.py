@@ -27,8 +27,8 @@ from quorate.bench.verify.checker.moves import (
     Step,
     freeze,
     frozen_list,
-    number,
-    require,
+    require_int,
+    require_observed_writes,
     revision,
 )
 
@@ -38,7 +38,7 @@ Elements = tuple[Element, ...]
 OFFERS: Final = ("offer", "offer_many")
 TAKES: Final = ("poll", "take")
 NEVER: Final = 1 << 62
-LOOKS: Final = ("peek", "size", "elements")
+READ_OPS: Final = ("peek", "size", "elements")
 
 
 class QueueModel(Model):
@@ -46,13 +46,13 @@ class QueueModel(Model):
 
     def __init__(self, calls: Iterable[Call]) -> None:
         placed = [call for call in calls if call.outcome != "fail"]
-        self._is_looked_at: Final = any(call.op in LOOKS for call in placed)
+        self._has_reads: Final = any(call.op in READ_OPS for call in placed)
         offers = Counter(value for call in placed for value in offered(call))
         takes = Counter(freeze(call.result) for call in placed if call.op in TAKES and call.outcome == "ok")
         self._delivered: Final = frozenset(takes)
-        self._once: Final = {value for value in offers if offers[value] == takes[value] == 1}
+        self._delivered_once: Final = {value for value in offers if offers[value] == takes[value] == 1}
 
-    def hurries(self, state: State) -> bool:
+    def prefers_unknown(self, state: State) -> bool:
         """Returns whether no call of known outcome took the first element. That element then blocks all
         others."""
         return bool(state[0]) and state[0][0][1] not in self._delivered
@@ -60,55 +60,55 @@ class QueueModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "offer" | "offer_many":
-                return Effect(_offers(call), lazy=False)
+                return Effect(_offer_step(call), lazy=False)
             case "poll" | "take":
                 if call.is_unknown:
-                    return Effect(_loses, lazy=not self._is_looked_at)
+                    return Effect(_move_to_limbo, lazy=not self._has_reads)
                 value = freeze(call.result)
-                step = _delivers(value, or_empty=call.op == "poll")
+                step = _deliver_step(value, or_empty=call.op == "poll")
                 if value == NULL:
                     return Effect(step)
                 # Place the call at once if no other call can have taken this value, and no read checks that
                 # it is still queued.
-                return Effect(step, at_once=value in self._once and not self._is_looked_at)
+                return Effect(step, at_once=value in self._delivered_once and not self._has_reads)
             case "peek":
-                return Effect(_begins(freeze(call.result)))
+                return Effect(_peek_step(freeze(call.result)))
             case "size":
-                return Effect(_holds(number(call, call.result), None))
+                return Effect(_contents_step(require_int(call, call.result), None))
             case "elements":
                 shown = frozen_list(call, call.result)
-                return Effect(_holds(len(shown), shown))
+                return Effect(_contents_step(len(shown), shown))
             case _:
-                return Effect(_cleared(revision(call)), lazy=False)
+                return Effect(_clear_step(revision(call)), lazy=False)
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        return order(moves)
+        return narrow_offers(moves)
 
     def show(self, state: State) -> str:
         return "[" + ", ".join(value for _, value in state[0]) + "]"
 
 
-def _offers(call: Call) -> Step:
+def _offer_step(call: Call) -> Step:
     values = offered(call)
     position = revision(call, result=call.op == "offer")
 
     def step(state: State) -> States:
-        elements, limbo, following, last = state
+        elements, limbo, next_number, last = state
         if position is not None and position <= last:
             return ()
-        added = tuple(enumerate(values, following))
-        return ((elements + added, limbo, following + len(added), last if position is None else position),)
+        added = tuple(enumerate(values, next_number))
+        return ((elements + added, limbo, next_number + len(added), last if position is None else position),)
 
     return step
 
 
-def _loses(state: State) -> States:
+def _move_to_limbo(state: State) -> States:
     """Moves the first element into limbo."""
     elements, limbo, *rest = state
     return ((elements[1:], tuple(sorted((*limbo, elements[0]))), *rest),) if elements else ()
 
 
-def _front(state: State, value: str) -> Iterable[Element]:
+def _limbo_front(state: State, value: str) -> Iterable[Element]:
     """The elements in limbo that have this value and would be first if put back."""
     elements, limbo, *_ = state
     return (one for one in limbo if one[1] == value and (not elements or one < elements[0]))
@@ -118,52 +118,52 @@ def _without(limbo: Elements, element: Element) -> Elements:
     return tuple(one for one in limbo if one != element)
 
 
-def _delivers(value: str, *, or_empty: bool) -> Step:
+def _deliver_step(value: str, *, or_empty: bool) -> Step:
     def step(state: State) -> States:
         elements, limbo, *rest = state
-        found = [(elements, _without(limbo, one), *rest) for one in _front(state, value)]
+        next_states = [(elements, _without(limbo, one), *rest) for one in _limbo_front(state, value)]
         if elements and elements[0][1] == value:
-            found.append((elements[1:], limbo, *rest))
+            next_states.append((elements[1:], limbo, *rest))
         if or_empty and value == NULL and not elements:
-            found.append(state)
-        return tuple(found)
+            next_states.append(state)
+        return tuple(next_states)
 
     return step
 
 
-def _begins(value: str) -> Step:
+def _peek_step(value: str) -> Step:
     def step(state: State) -> States:
         elements, limbo, *rest = state
-        found = [((one, *elements), _without(limbo, one), *rest) for one in _front(state, value)]
+        next_states = [((one, *elements), _without(limbo, one), *rest) for one in _limbo_front(state, value)]
         if (elements and elements[0][1] == value) or (value == NULL and not elements):
-            found.append(state)
-        return tuple(found)
+            next_states.append(state)
+        return tuple(next_states)
 
     return step
 
 
-def _holds(size: int, shown: tuple[str, ...] | None) -> Step:
+def _contents_step(size: int, expected: tuple[str, ...] | None) -> Step:
     """Returns a step that checks the number of elements, or the elements themselves. Some elements in limbo
     may have been put back."""
 
     def step(state: State) -> States:
         elements, limbo, *rest = state
-        found = []
-        for back in combinations(limbo, size - len(elements)) if size >= len(elements) else ():
-            held = tuple(sorted((*elements, *back)))
-            if shown is None or shown == tuple(value for _, value in held):
-                found.append((held, tuple(one for one in limbo if one not in back), *rest))
-        return tuple(found)
+        next_states = []
+        for restored in combinations(limbo, size - len(elements)) if size >= len(elements) else ():
+            held = tuple(sorted((*elements, *restored)))
+            if expected is None or expected == tuple(value for _, value in held):
+                next_states.append((held, tuple(one for one in limbo if one not in restored), *rest))
+        return tuple(next_states)
 
     return step
 
 
-def _cleared(position: int | None) -> Step:
+def _clear_step(position: int | None) -> Step:
     def step(state: State) -> States:
-        _, _, following, last = state
+        _, _, next_number, last = state
         if position is not None and position <= last:
             return ()
-        return (((), (), following, last if position is None else position),)
+        return (((), (), next_number, last if position is None else position),)
 
     return step
 
@@ -175,26 +175,26 @@ def offered(call: Call) -> list[str]:
     return list(frozen_list(call, call.args[0], "what is offered")) if call.op == "offer_many" else []
 
 
-def returned(call: Call) -> list[str]:
+def returned_values(call: Call) -> list[str]:
     """The values that a call returned."""
     if call.op == "elements":
         return list(frozen_list(call, call.result))
     return [freeze(call.result)] if call.op in (*TAKES, "peek") and call.result is not None else []
 
 
-def order(moves: Sequence[Move]) -> list[Move]:
+def narrow_offers(moves: Sequence[Move]) -> list[Move]:
     """Uses the order of deliveries to narrow the intervals in which offers took effect. Omits offers of
     unknown outcome that no result depends on."""
-    require(moves, offered, returned)
-    if not any(move.call.op in LOOKS and not move.call.is_unknown for move in moves):
-        seen = {value for move in moves if not move.call.is_unknown for value in returned(move.call)}
+    require_observed_writes(moves, offered, returned_values)
+    if not any(move.call.op in READ_OPS and not move.call.is_unknown for move in moves):
+        seen = {value for move in moves if not move.call.is_unknown for value in returned_values(move.call)}
         seen |= {NULL}
         moves = [
             move
             for move in moves
             if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
         ]
-    pairs = _pairs(moves)
+    pairs = _match_deliveries(moves)
     # Later elements may overtake an element that a call of unknown outcome takes and puts back.
     strict = not any(move.call.op in TAKES and move.call.is_unknown for move in moves)
     if strict:
@@ -203,7 +203,7 @@ def order(moves: Sequence[Move]) -> list[Move]:
     return list(moves)
 
 
-class _Pair(NamedTuple):
+class _Delivery(NamedTuple):
     """An offer, and the lines of the history between which its element was delivered. Both lines are
     ``NEVER`` if it was not delivered."""
 
@@ -212,7 +212,7 @@ class _Pair(NamedTuple):
     end: int
 
 
-def _pairs(moves: Sequence[Move]) -> list[_Pair]:
+def _match_deliveries(moves: Sequence[Move]) -> list[_Delivery]:
     by_value: dict[str, list[Move]] = {}
     for move in moves:
         for value in offered(move.call):
@@ -222,35 +222,35 @@ def _pairs(moves: Sequence[Move]) -> list[_Pair]:
         if move.call.op in TAKES and move.end is not None:
             givers = by_value.pop(freeze(move.call.result), [])
             if len(givers) == 1:
-                pairs.append(_Pair(givers[0], move.start, move.end))
+                pairs.append(_Delivery(givers[0], move.start, move.end))
     if not any(move.call.op == "clear" for move in moves):
-        left = [givers[0] for value, givers in by_value.items() if len(givers) == 1 and value != NULL]
-        pairs += [_Pair(offer, NEVER, NEVER) for offer in left]
+        undelivered = [givers[0] for value, givers in by_value.items() if len(givers) == 1 and value != NULL]
+        pairs += [_Delivery(offer, NEVER, NEVER) for offer in undelivered]
     return pairs
 
 
-def _narrow_starts(pairs: Sequence[_Pair]) -> None:
+def _narrow_starts(pairs: Sequence[_Delivery]) -> None:
     """Moves the start of each offer later: it took effect after every offer whose element was delivered
     before its own."""
-    ended = sorted(pairs, key=lambda pair: pair.end)
-    at = latest = 0
+    by_end = sorted(pairs, key=lambda pair: pair.end)
+    index = latest = 0
     for pair in sorted(pairs, key=lambda pair: pair.start):
-        while at < len(ended) and ended[at].end < pair.start:
-            latest = max(latest, ended[at].offer.start)
-            at += 1
+        while index < len(by_end) and by_end[index].end < pair.start:
+            latest = max(latest, by_end[index].offer.start)
+            index += 1
         pair.offer.start = max(pair.offer.start, latest)
 
 
-def _narrow_ends(pairs: Sequence[_Pair], strict: bool) -> None:
+def _narrow_ends(pairs: Sequence[_Delivery], strict: bool) -> None:
     """Moves the end of each offer earlier: it took effect before every offer whose element was delivered
     after its own. This is certain if ``strict``; otherwise it is only a hint for the search."""
-    begun = sorted(pairs, key=lambda pair: -pair.start)
-    at = 0
+    by_start = sorted(pairs, key=lambda pair: -pair.start)
+    index = 0
     earliest = NEVER
     for pair in sorted(pairs, key=lambda pair: -pair.end):
-        while at < len(begun) and begun[at].start > pair.end:
-            earliest = min(earliest, begun[at].offer.end or NEVER)
-            at += 1
+        while index < len(by_start) and by_start[index].start > pair.end:
+            earliest = min(earliest, by_start[index].offer.end or NEVER)
+            index += 1
         offer = pair.offer
         if offer.end is not None:
             end = min(offer.end, earliest)

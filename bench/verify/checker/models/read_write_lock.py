@@ -14,13 +14,13 @@ from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.semaphore import PermitsModel
 from quorate.bench.verify.checker.moves import Effect
 
-ALL: Final = 1 << 32
+ALL_PERMITS: Final = 1 << 32
 
 
 class ReadWriteModel(PermitsModel):
     def effect(self, call: Call) -> Effect:
         if call.op.endswith(("read", "write")):
-            return self._acquire(call, ALL if call.op.endswith("write") else 1)
+            return self._acquire(call, ALL_PERMITS if call.op.endswith("write") else 1)
         return super().effect(call)
 
 
@@ -37,6 +37,6 @@ KIND: Final = Kind(
         "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
     },
-    model=lambda calls: ReadWriteModel(calls, ALL),
+    model=lambda calls: ReadWriteModel(calls, ALL_PERMITS),
     grants=frozenset({"read", "try_read", "write", "try_write"}),
 )

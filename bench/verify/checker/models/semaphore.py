@@ -15,7 +15,15 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.models.lock import GrantsModel
-from quorate.bench.verify.checker.moves import BadResult, Effect, State, States, Step, number, truth
+from quorate.bench.verify.checker.moves import (
+    BadResult,
+    Effect,
+    State,
+    States,
+    Step,
+    bool_result,
+    require_int,
+)
 
 
 class Held(NamedTuple):
@@ -55,20 +63,20 @@ class PermitsModel(GrantsModel):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "acquire" | "try_acquire":
-                return self._acquire(call, number(call, call.args[0], "permits") if call.args else 1)
+                return self._acquire(call, require_int(call, call.args[0], "permits") if call.args else 1)
             case "release" | "downgrade":
                 return self._release(call, 1 if call.op == "downgrade" else 0)
             case "check":
                 return self._check(call, lambda state, token: state.permits(token) > 0)
             case "expire":
-                return Effect(_keeps(number(call, call.args[0], "the token"), 0))
+                return Effect(_release_step(require_int(call, call.args[0], "the token"), 0))
             case "resize":
-                limit = number(call, call.args[0], "permits")
+                limit = require_int(call, call.args[0], "permits")
                 return Effect(lambda state: (state._replace(limit=limit),))
             case "holders":
-                return Effect(_lists(call))
+                return Effect(_holders_step(call))
             case _:
-                return Effect(_shows(call))
+                return Effect(_available_step(call))
 
     def show(self, state: State) -> str:
         held = ", ".join(f"{permits} by token {token}" for token, permits in state.grants) or "none"
@@ -79,14 +87,15 @@ class PermitsModel(GrantsModel):
         if call.is_unknown:
             return Effect(
                 lambda state: tuple(
-                    one._replace(loose=tuple(sorted((*one.loose, permits)))) for one in _free(state, permits)
+                    free_state._replace(loose=tuple(sorted((*free_state.loose, permits))))
+                    for free_state in _states_with_free(state, permits)
                 )
             )
         if call.result is None and call.op.startswith("try_"):
-            if self._is_crowded(call):
+            if self._may_have_waiter(call):
                 return Effect(lambda state: (state,))
             return Effect(lambda state: (state,) if state.taken + permits > state.limit else ())
-        token = number(call, call.result, "the token")
+        token = require_int(call, call.result, "the token")
         if token < 1:
             raise BadResult(call, "a token must be above 0")
 
@@ -94,22 +103,22 @@ class PermitsModel(GrantsModel):
             if token <= state.last:
                 return ()
             return tuple(
-                one._replace(last=token, grants=(*one.grants, (token, permits)))
-                for one in _free(state, permits)
+                free_state._replace(last=token, grants=(*free_state.grants, (token, permits)))
+                for free_state in _states_with_free(state, permits)
             )
 
         return Effect(step)
 
     def _release(self, call: Call, keep: int) -> Effect:
-        token = number(call, call.args[0], "the token")
-        if call.is_unknown or truth(call):
-            return Effect(_keeps(token, keep))
+        token = require_int(call, call.args[0], "the token")
+        if call.is_unknown or bool_result(call):
+            return Effect(_release_step(token, keep))
         if self._may_be_lost(token, call):
             return Effect(lambda state: (state,))
         return Effect(lambda state: () if state.permits(token) else (state,))
 
 
-def _keeps(token: int, keep: int) -> Step:
+def _release_step(token: int, keep: int) -> Step:
     """Returns the step in which the grant with this token releases all but ``keep`` of its permits."""
 
     def step(state: State) -> States:
@@ -122,28 +131,30 @@ def _keeps(token: int, keep: int) -> Step:
     return step
 
 
-def _free(state: Held, permits: int) -> tuple[Held, ...]:
+def _states_with_free(state: Held, permits: int) -> tuple[Held, ...]:
     """Returns the possible states in which ``permits`` permits are free. Grants to calls of unknown outcome
     may have ended."""
-    return tuple(one for one in _endings(state) if one.taken + permits <= state.limit)
+    return tuple(one for one in _possible_states(state) if one.taken + permits <= state.limit)
 
 
-def _endings(state: Held) -> tuple[Held, ...]:
+def _possible_states(state: Held) -> tuple[Held, ...]:
     """Returns the state itself, and every state in which some grants to calls of unknown outcome (``loose``)
     have ended."""
-    found: dict[tuple[int, ...], None] = {(): None}
+    subsets: dict[tuple[int, ...], None] = {(): None}
     for permits in state.loose:
-        found.update({(*kept, permits): None for kept in list(found)})
-    return tuple(state._replace(loose=kept) for kept in sorted(found, key=len, reverse=True))
+        subsets.update({(*kept, permits): None for kept in list(subsets)})
+    return tuple(state._replace(loose=kept) for kept in sorted(subsets, key=len, reverse=True))
 
 
-def _shows(call: Call) -> Step:
+def _available_step(call: Call) -> Step:
     available = call.result["available"] if isinstance(call.result, dict) else call.result
-    free = number(call, available, "the number of free permits")
-    return lambda state: tuple(one for one in _endings(state) if max(0, one.limit - one.taken) == free)
+    free = require_int(call, available, "the number of free permits")
+    return lambda state: tuple(
+        one for one in _possible_states(state) if max(0, one.limit - one.taken) == free
+    )
 
 
-def _lists(call: Call) -> Step:
+def _holders_step(call: Call) -> Step:
     """Returns the step of a ``holders`` call. Its result must list each known grant with its permits. Any
     other grants must belong to calls of unknown outcome."""
     if not isinstance(call.result, list) or not all(isinstance(one, dict) for one in call.result):
@@ -151,20 +162,23 @@ def _lists(call: Call) -> Step:
 
     def step(state: State) -> States:
         listed = [
-            (one.get("token"), state.limit if one.get("writes") else number(call, one.get("count", 1)))
-            for one in call.result
+            (
+                holder.get("token"),
+                state.limit if holder.get("writes") else require_int(call, holder.get("count", 1)),
+            )
+            for holder in call.result
         ]
         if any(listed.count(grant) != 1 for grant in state.grants):
             return ()
         loose = tuple(sorted(one[1] for one in listed if one not in state.grants))
-        return tuple(one for one in _endings(state) if one.loose == loose)
+        return tuple(one for one in _possible_states(state) if one.loose == loose)
 
     return step
 
 
-def _semaphore(calls: list[Call]) -> PermitsModel:
-    created = (call.extra["permits"] for call in calls if "permits" in call.extra)
-    return PermitsModel(calls, next(created, 1))
+def _make_semaphore_model(calls: list[Call]) -> PermitsModel:
+    initial_permits = (call.extra["permits"] for call in calls if "permits" in call.extra)
+    return PermitsModel(calls, next(initial_permits, 1))
 
 
 KIND: Final = Kind(
@@ -180,6 +194,6 @@ KIND: Final = Kind(
         "check": Shape(1, 1, True),
         "expire": Shape(1, 1),
     },
-    model=_semaphore,
+    model=_make_semaphore_model,
     grants=frozenset({"acquire", "try_acquire"}),
 )

@@ -10,25 +10,25 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.bench.verify.checker.calls import Call
-from quorate.bench.verify.checker.cells import CellModel, show_cell
+from quorate.bench.verify.checker.cells import CellModel, format_cell
 from quorate.bench.verify.checker.kind import Kind, Shape
 from quorate.bench.verify.checker.moves import (
     Effect,
     Model,
     State,
     States,
+    bool_result,
+    change_step,
+    filter_effect,
     freeze,
     frozen_list,
-    looks,
-    number,
-    revised,
+    make_wants,
+    query_effect,
+    require_int,
     revision,
-    thins,
-    truth,
-    wanting,
 )
 
-_THERE: Final = freeze(True)
+_PRESENT: Final = freeze(True)
 
 
 class ElementModel(Model):
@@ -37,24 +37,24 @@ class ElementModel(Model):
     initial: State = CellModel.initial
 
     def effect(self, call: Call) -> Effect:
-        changes = {"add": (_THERE, ""), "remove": ("", _THERE)}.get(call.op)
+        changes = {"add": (_PRESENT, ""), "remove": ("", _PRESENT)}.get(call.op)
         if changes is None:
-            wanted = _THERE if truth(call) else ""
-            return looks(lambda cell: cell[0] == wanted, wanted)
-        to, off = changes
+            wanted = _PRESENT if bool_result(call) else ""
+            return query_effect(lambda cell: cell[0] == wanted, wanted)
+        new_value, old_value = changes
         position = revision(call)
 
         def step(cell: State) -> States:
-            if cell[0] != off or (position is not None and position <= cell[2]):
+            if cell[0] != old_value or (position is not None and position <= cell[2]):
                 return ()
-            return ((to, 0, cell[2] if position is None else position),)
+            return ((new_value, 0, cell[2] if position is None else position),)
 
-        if not call.is_unknown and not truth(call):
-            return looks(lambda cell: cell[0] == to, to)
-        return Effect(step, to, wanting(off))
+        if not call.is_unknown and not bool_result(call):
+            return query_effect(lambda cell: cell[0] == new_value, new_value)
+        return Effect(step, new_value, make_wants(old_value))
 
     def show(self, state: State) -> str:
-        return show_cell(state)
+        return format_cell(state)
 
 
 class WholeSetModel(Model):
@@ -65,31 +65,31 @@ class WholeSetModel(Model):
     def effect(self, call: Call) -> Effect:
         match call.op:
             case "size":
-                size = number(call, call.result)
+                size = require_int(call, call.result)
                 return Effect(lambda state: (state,) if len(state[0]) == size else ())
             case "elements":
                 returned = frozenset(frozen_list(call, call.result))
                 return Effect(lambda state: (state,) if state[0] == returned else ())
             case "retain_all":
                 kept = frozen_list(call, call.args[0], "the elements")
-                return thins(call, lambda element: element in kept)
+                return filter_effect(call, lambda element: element in kept)
             case "clear":
-                return Effect(revised(lambda held: frozenset(), revision(call)), lazy=False)
+                return Effect(change_step(lambda held: frozenset(), revision(call)), lazy=False)
         element = freeze(call.args[0])
         if call.op == "contains":
-            there = truth(call)
-            return Effect(lambda state: (state,) if (element in state[0]) == there else ())
+            is_present = bool_result(call)
+            return Effect(lambda state: (state,) if (element in state[0]) == is_present else ())
         adds = call.op == "add"
-        if not call.is_unknown and not truth(call):
+        if not call.is_unknown and not bool_result(call):
             return Effect(lambda state: (state,) if (element in state[0]) == adds else ())
-        return Effect(revised(lambda held: _toggled(held, element, adds), revision(call)))
+        return Effect(change_step(lambda held: _add_or_remove(held, element, adds), revision(call)))
 
     def show(self, state: State) -> str:
         return "{" + ", ".join(sorted(state[0])) + "}"
 
 
-def _toggled(held: frozenset[str], element: str, adds: bool) -> frozenset[str] | None:
-    return None if (element in held) == adds else held ^ {element}
+def _add_or_remove(elements: frozenset[str], element: str, adds: bool) -> frozenset[str] | None:
+    return None if (element in elements) == adds else elements ^ {element}
 
 
 KIND: Final = Kind(

@@ -31,14 +31,14 @@ from quorate.bench.verify.checker.moves import (
     States,
     Step,
     freeze,
-    looks,
-    number,
+    query_effect,
+    require_int,
 )
 
 _LOG: Final = {"append": Shape(1, 1), "get": Shape(1, 1, True), "size": Shape(0, 0, True)}
 _KINDS: Final = {one.KIND.name: one.KIND for one in (counter, maps, queue, sets, value)}
 _NEED_REVISIONS: Final = ("entry", "get_and_put", "replace")
-_IMPOSSIBLE: Final = looks(lambda state: False)
+_IMPOSSIBLE: Final = query_effect(lambda state: False)
 
 
 class Outcome(NamedTuple):
@@ -55,7 +55,7 @@ def is_query(step: Sequence[Any]) -> bool:
     return (_LOG if step[0] == "log" else _KINDS[step[0]].operations)[step[2]].is_query
 
 
-def revisions(steps: Sequence[Sequence[Any]], results: Sequence[Any]) -> list[Any]:
+def revision_results(steps: Sequence[Sequence[Any]], results: Sequence[Any]) -> list[Any]:
     """Returns the results of those steps that return a revision."""
     return [result for step, result in zip(steps, results, strict=False) if _returns_revision(step)]
 
@@ -79,21 +79,21 @@ class _LogModel(Model):
 
     def effect(self, call: Call) -> Effect:
         if call.op == "size":
-            size = number(call, call.result)
-            return looks(lambda state: len(state) == size)
+            size = require_int(call, call.result)
+            return query_effect(lambda state: len(state) == size)
         if call.op == "get":
-            at = number(call, call.args[0], "the index")
+            index = require_int(call, call.args[0], "the index")
             if call.result is None:
-                return looks(lambda state: not 0 <= at < len(state))
+                return query_effect(lambda state: not 0 <= index < len(state))
             if not isinstance(call.result, dict) or "value" not in call.result:
                 raise BadResult(call, "its result must be null or an object with a value")
-            returned = self.read[at] = freeze(call.result["value"])
-            return looks(lambda state: 0 <= at < len(state) and state[at] == returned)
+            returned = self.read[index] = freeze(call.result["value"])
+            return query_effect(lambda state: 0 <= index < len(state) and state[index] == returned)
         new = freeze(call.args[0])
         if call.is_unknown:
             return Effect(lambda state: ((*state, new),) if self._may_be_at(len(state), new) else ())
-        at = number(call, call.result)
-        return Effect(lambda state: ((*state, new),) if len(state) == at else ())
+        index = require_int(call, call.result)
+        return Effect(lambda state: ((*state, new),) if len(state) == index else ())
 
     def _may_be_at(self, index: int, new: str) -> bool:
         return index != self.final_size and self.read.get(index, new) == new
@@ -102,7 +102,7 @@ class _LogModel(Model):
         return f"{len(state)} entries" + (f", the last is {state[-1]}" if state else "")
 
 
-class _Placed(NamedTuple):
+class _BoundStep(NamedTuple):
     """A transaction step, with the index and the model of the part of the state that it accesses."""
 
     step: list[Any]
@@ -116,23 +116,25 @@ class TogetherModel(Model):
     def __init__(self, calls: Sequence[Call]) -> None:
         self._parts: Final[dict[str, tuple[int, Model]]] = {}
         """For each part's title: its index in the state, and its model."""
-        self._steps: Final = {call.line: [self._place(one) for one in _steps(call)] for call in calls}
+        self._steps: Final = {
+            call.line: [self._bind_step(one) for one in _parse_steps(call)] for call in calls
+        }
         self.initial = (tuple(model.initial for _, model in self._parts.values()), 0)
         self._note_final_sizes([call for call in calls if call.outcome == "ok"])
 
-    def _note_final_sizes(self, known: Sequence[Call]) -> None:
+    def _note_final_sizes(self, ok_calls: Sequence[Call]) -> None:
         """Records the final sizes of logs, if a read that began after all other calls had ended returned
         them."""
-        if not known or known[-1].op != "read" or known[-1].read != "linearizable":
+        if not ok_calls or ok_calls[-1].op != "read" or ok_calls[-1].read != "linearizable":
             return
-        last = known[-1]
-        if all((call.end_line or 0) < last.line for call in known[:-1]):
+        last = ok_calls[-1]
+        if all((call.end_line or 0) < last.line for call in ok_calls[:-1]):
             steps = self._steps[last.line]
-            for one, result in zip(steps, _outcome(last, len(steps)).results, strict=False):
-                if isinstance(one.model, _LogModel) and one.step[2] == "size":
-                    one.model.final_size = number(last, result)
+            for bound_step, result in zip(steps, _parse_outcome(last, len(steps)).results, strict=False):
+                if isinstance(bound_step.model, _LogModel) and bound_step.step[2] == "size":
+                    bound_step.model.final_size = require_int(last, result)
 
-    def _place(self, step: list[Any]) -> _Placed:
+    def _bind_step(self, step: list[Any]) -> _BoundStep:
         kind = _KINDS.get(step[0])
         title = f"{step[0]} {step[1]}"
         if kind is not None and kind.key_model is not None:
@@ -140,34 +142,41 @@ class TogetherModel(Model):
         if title not in self._parts:
             model = _LogModel() if kind is None else kind.key_model() if kind.key_model else kind.model([])
             self._parts[title] = len(self._parts), model
-        return _Placed(step, *self._parts[title])
+        return _BoundStep(step, *self._parts[title])
 
     def effect(self, call: Call) -> Effect:
         steps = self._steps[call.line]
         if call.is_unknown:
             # The call may become visible much later, through steps on other primitives, so it is not lazy.
-            return Effect(_all_of(_if_applied(call, steps), None), lazy=False)
-        results, failed = _outcome(call, len(steps))
+            return Effect(_chain_changes(_assumed_changes(call, steps), None), lazy=False)
+        results, failed = _parse_outcome(call, len(steps))
         if failed is not None:
-            return _stopped(call, steps[:failed], steps[failed])
-        found = set(revisions([one.step for one in steps], results))
-        if len(found) > 1:
+            return _failure_effect(call, steps[:failed], steps[failed])
+        step_revisions = set(revision_results([one.step for one in steps], results))
+        if len(step_revisions) > 1:
             return _IMPOSSIBLE
         effects = []
-        for one, result in zip(steps, results, strict=True):
-            is_unmet = result is False or (result is None and one.step[2] == "poll")
-            if call.op == "transact" and is_unmet and not is_query(one.step):
+        for bound_step, result in zip(steps, results, strict=True):
+            is_unmet = result is False or (result is None and bound_step.step[2] == "poll")
+            if call.op == "transact" and is_unmet and not is_query(bound_step.step):
                 return _IMPOSSIBLE
-            inner = _inner(call, one.step, "ok", None if _returns_revision(one.step) else result)
-            effects.append((one.part, one.model.effect(inner)))
-        step = _all_of([(part, effect.step) for part, effect in effects], found.pop() if found else None)
+            inner = _step_as_call(
+                call, bound_step.step, "ok", None if _returns_revision(bound_step.step) else result
+            )
+            effects.append((bound_step.part, bound_step.model.effect(inner)))
+        step = _chain_changes(
+            [(part, effect.step) for part, effect in effects],
+            step_revisions.pop() if step_revisions else None,
+        )
         return Effect(step, changes=any(effect.changes for _, effect in effects))
 
     def show(self, state: State) -> str:
-        return "; ".join(f"{title}: {model.show(state[0][at])}" for title, (at, model) in self._parts.items())
+        return "; ".join(
+            f"{title}: {model.show(state[0][index])}" for title, (index, model) in self._parts.items()
+        )
 
 
-def _steps(call: Call) -> list[list[Any]]:
+def _parse_steps(call: Call) -> list[list[Any]]:
     """The steps of a call. Raises BadResult."""
     steps = call.args[0]
     if not isinstance(steps, list) or not steps or (call.op == "call" and len(steps) > 1):
@@ -186,20 +195,20 @@ def _steps(call: Call) -> list[list[Any]]:
     return steps
 
 
-def _outcome(call: Call, count: int) -> Outcome:
+def _parse_outcome(call: Call, count: int) -> Outcome:
     """The result of a call with ``count`` steps. Raises BadResult."""
-    found = call.result if isinstance(call.result, dict) else {}
-    results, failed = found.get("results"), found.get("failed")
+    fields = call.result if isinstance(call.result, dict) else {}
+    results, failed = fields.get("results"), fields.get("failed")
     if type(failed) is int and 0 <= failed < count:
         return Outcome([], failed)
     if failed is not None or not isinstance(results, list) or len(results) != count:
         raise BadResult(call, "its result must have `results`, one for each step, or the index `failed`")
-    for one in revisions(call.args[0], results):
-        number(call, one, "a revision")
+    for step_revision in revision_results(call.args[0], results):
+        require_int(call, step_revision, "a revision")
     return Outcome(results)
 
 
-def _inner(call: Call, step: list[Any], outcome: str, result: Any = None) -> Call:
+def _step_as_call(call: Call, step: list[Any], outcome: str, result: Any = None) -> Call:
     """Converts a step of a transaction to a standalone call."""
     inner = Call(
         call.process, call.start_us, step[0], name=step[1], op=step[2], args=step[3:], line=call.line
@@ -208,19 +217,24 @@ def _inner(call: Call, step: list[Any], outcome: str, result: Any = None) -> Cal
     return inner
 
 
-def _unknown(call: Call, one: _Placed) -> Step:
+def _unknown_result_step(call: Call, bound_step: _BoundStep) -> Step:
     """Returns the state transition of a step whose result is unknown. The transition yields no state if the
     step would fail."""
-    return one.model.effect(_inner(call, one.step, "info")).step
+    return bound_step.model.effect(_step_as_call(call, bound_step.step, "info")).step
 
 
-def _if_applied(call: Call, steps: Sequence[_Placed]) -> list[tuple[int, Step]]:
+def _assumed_changes(call: Call, steps: Sequence[_BoundStep]) -> list[tuple[int, Step]]:
     """Returns (part, state transition) for each step that is a change, assuming that the call took effect
     with unknown results."""
     return [
-        (one.part, _or_from_limbo(_unknown(call, one)) if one.step[2] == "poll" else _unknown(call, one))
-        for one in steps
-        if not is_query(one.step)
+        (
+            bound_step.part,
+            _or_from_limbo(_unknown_result_step(call, bound_step))
+            if bound_step.step[2] == "poll"
+            else _unknown_result_step(call, bound_step),
+        )
+        for bound_step in steps
+        if not is_query(bound_step.step)
     ]
 
 
@@ -230,31 +244,35 @@ def _or_from_limbo(poll: Step) -> Step:
     return lambda state: (*poll(state), state) if state[1] else poll(state)
 
 
-def _stopped(call: Call, before: Sequence[_Placed], last: _Placed) -> Effect:
+def _failure_effect(call: Call, before: Sequence[_BoundStep], last: _BoundStep) -> Effect:
     """Returns the effect of a transaction whose steps ``before`` succeed and whose step ``last`` fails. Such
     a transaction changes nothing."""
     if is_query(last.step) or last.step[0] == "log":
         return _IMPOSSIBLE
     # Skip appends: they never fail, and they are rolled back here, so the values that other calls read do not
     # constrain them.
-    first = _all_of(_if_applied(call, [one for one in before if one.step[0] != "log"]), None)
-    change = _unknown(call, last)
-    return looks(lambda state: any(not change(parts[last.part]) for parts, _ in first(state)))
+    first = _chain_changes(_assumed_changes(call, [one for one in before if one.step[0] != "log"]), None)
+    change = _unknown_result_step(call, last)
+    return query_effect(lambda state: any(not change(parts[last.part]) for parts, _ in first(state)))
 
 
-def _all_of(changes: Sequence[tuple[int, Step]], position: int | None) -> Step:
+def _chain_changes(changes: Sequence[tuple[int, Step]], position: int | None) -> Step:
     """Returns a step that applies the changes to their parts in order. ``position`` is the transaction's
     revision, or None if unknown."""
 
     def step(state: State) -> States:
         if position is not None and position <= state[1]:
             return ()
-        found = [state[0]]
-        for at, change in changes:
-            found = [(*parts[:at], after, *parts[at + 1 :]) for parts in found for after in change(parts[at])]
-            if not found:
+        variants = [state[0]]
+        for index, change in changes:
+            variants = [
+                (*parts[:index], after, *parts[index + 1 :])
+                for parts in variants
+                for after in change(parts[index])
+            ]
+            if not variants:
                 return ()
-        return tuple((parts, state[1] if position is None else position) for parts in dict.fromkeys(found))
+        return tuple((parts, state[1] if position is None else position) for parts in dict.fromkeys(variants))
 
     return step
 

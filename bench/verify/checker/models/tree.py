@@ -19,13 +19,13 @@ from quorate.bench.verify.checker.moves import (
     Effect,
     Model,
     State,
+    bool_result,
+    change_step,
     freeze,
-    lists,
-    looks,
-    number,
-    revised,
+    listing_effect,
+    query_effect,
+    require_int,
     revision,
-    truth,
 )
 
 Nodes = tuple[tuple[str, str], ...]
@@ -39,63 +39,65 @@ class TreeModel(Model):
 
     def effect(self, call: Call) -> Effect:
         if call.op == "size":
-            size = number(call, call.result)
-            return looks(lambda state: len(state[0]) == size)
+            size = require_int(call, call.result)
+            return query_effect(lambda state: len(state[0]) == size)
         if call.op == "clear":
-            return Effect(revised(lambda nodes: (), revision(call)), lazy=False)
+            return Effect(change_step(lambda nodes: (), revision(call)), lazy=False)
         if call.op in ("nodes", "listed"):
-            return lists(call, lambda nodes: (f"[{freeze(path)},{value}]" for path, value in nodes))
+            return listing_effect(call, lambda nodes: (f"[{freeze(path)},{value}]" for path, value in nodes))
         path = call.args[0]
         if not isinstance(path, str):
             raise BadResult(call, "its path must be a text")
         if call.op == "children":
-            return looks(lambda state: _children(state[0], path) == call.result)
+            return query_effect(lambda state: _children(state[0], path) == call.result)
         if call.op == "get":
             value = freeze(call.result)
-            return looks(lambda state: dict(state[0]).get(path, NULL) == value)
+            return query_effect(lambda state: dict(state[0]).get(path, NULL) == value)
         if call.op == "contains":
-            there = truth(call)
-            return looks(lambda state: (path in dict(state[0])) is there)
+            is_present = bool_result(call)
+            return query_effect(lambda state: (path in dict(state[0])) is is_present)
         recursive = call.op != "set" and call.args[-1] is True
         if call.op == "create":
             value = freeze(call.args[1] if len(call.args) > 1 else None)
             if not call.is_unknown and call.result is None:
-                return looks(lambda state: path in dict(state[0]))
-            create = revised(lambda held: _created(held, path, value, recursive), revision(call))
+                return query_effect(lambda state: path in dict(state[0]))
+            create = change_step(lambda held: _create_node(held, path, value, recursive), revision(call))
             # Not lazy: a recursive call on a descendant would create this node without its value.
             return Effect(create, lazy=False)
         if call.op == "put":
             value = freeze(call.args[1])
-            put = revised(lambda held: _put(held, path, value, recursive), revision(call, result=True))
+            put = change_step(lambda held: _put(held, path, value, recursive), revision(call, result=True))
             return Effect(put, lazy=False)
         if call.op == "set":
             value = freeze(call.args[1])
             if not call.is_unknown and call.result is None:
-                return looks(lambda state: path not in dict(state[0]))
-            return Effect(revised(lambda held: _set(held, path, value), revision(call, result=True)))
-        if not call.is_unknown and not truth(call):
-            return looks(lambda state: path not in dict(state[0]))
-        return Effect(revised(lambda held: _removed(held, path, recursive), revision(call)), lazy=False)
+                return query_effect(lambda state: path not in dict(state[0]))
+            return Effect(change_step(lambda held: _set(held, path, value), revision(call, result=True)))
+        if not call.is_unknown and not bool_result(call):
+            return query_effect(lambda state: path not in dict(state[0]))
+        return Effect(
+            change_step(lambda held: _remove_node(held, path, recursive), revision(call)), lazy=False
+        )
 
     def show(self, state: State) -> str:
         return "{" + ", ".join(f"{path}: {value}" for path, value in state[0]) + "}"
 
 
-def _children(held: Nodes, path: str) -> list[str]:
-    parts = (node.rpartition("/") for node, _ in held)
-    return [name for above, _, name in parts if above == path.rstrip("/")]
+def _children(nodes: Nodes, path: str) -> list[str]:
+    parts = (node.rpartition("/") for node, _ in nodes)
+    return [name for parent, _, name in parts if parent == path.rstrip("/")]
 
 
-def _created(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
+def _create_node(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
     nodes = dict(held)
     if path in nodes:
         return None
-    above = path.rpartition("/")[0]
-    while above and above not in nodes:
+    parent = path.rpartition("/")[0]
+    while parent and parent not in nodes:
         if not recursive:
             return None
-        nodes[above] = NULL
-        above = above.rpartition("/")[0]
+        nodes[parent] = NULL
+        parent = parent.rpartition("/")[0]
     return tuple(sorted({**nodes, path: value}.items()))
 
 
@@ -105,13 +107,13 @@ def _set(held: Nodes, path: str, value: str) -> Nodes | None:
 
 
 def _put(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
-    return _set(held, path, value) or _created(held, path, value, recursive)
+    return _set(held, path, value) or _create_node(held, path, value, recursive)
 
 
-def _removed(held: Nodes, path: str, recursive: bool) -> Nodes | None:
-    left = tuple(node for node in held if node[0] != path and not node[0].startswith(f"{path}/"))
-    is_there = path in dict(held)
-    return left if is_there and (recursive or len(left) == len(held) - 1) else None
+def _remove_node(nodes: Nodes, path: str, recursive: bool) -> Nodes | None:
+    remaining = tuple(node for node in nodes if node[0] != path and not node[0].startswith(f"{path}/"))
+    is_there = path in dict(nodes)
+    return remaining if is_there and (recursive or len(remaining) == len(nodes) - 1) else None
 
 
 KIND: Final = Kind(

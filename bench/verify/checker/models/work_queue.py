@@ -18,8 +18,16 @@ from typing import Any, ClassVar, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
-from quorate.bench.verify.checker.moves import BadResult, Effect, Model, State, States, number, truth
-from quorate.bench.verify.checker.plain import unknown
+from quorate.bench.verify.checker.moves import (
+    BadResult,
+    Effect,
+    Model,
+    State,
+    States,
+    bool_result,
+    require_int,
+)
+from quorate.bench.verify.checker.plain import unsupported_error
 from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 NEW: Final = "new"
@@ -45,13 +53,13 @@ class TaskModel(Model):
         if call.op == "take":
             if call.is_unknown:  # No caller learned the token, and the next worker can take the task anyway.
                 return Effect(lambda state: (state,), changes=False)
-            token = number(call, call.result["token"], "the token")
+            token = require_int(call, call.result["token"], "the token")
             return Effect(lambda state: ((ASSIGNED, token),) if state[0] != DONE and token > state[1] else ())
-        if not call.is_unknown and not truth(call):
+        if not call.is_unknown and not bool_result(call):
             return Effect(lambda state: (state,), changes=False)
         if call.op == "remove":
             return Effect(lambda state: ((DONE, state[1]),) if state[0] != DONE else ())
-        token = number(call, call.args[1], "the token")
+        token = require_int(call, call.args[1], "the token")
         after = DONE if call.op == "complete" else WAITING
 
         def step(state: State) -> States:
@@ -63,7 +71,7 @@ class TaskModel(Model):
         return f"{state[0]}, the last token {state[1]}" if state[1] else str(state[0])
 
 
-def _task(call: Call) -> Any:
+def _task_id(call: Call) -> Any:
     """Returns the id of the task that a call refers to, or None for a ``submit`` or ``take`` of unknown
     outcome."""
     if call.op not in ("submit", "take"):
@@ -71,10 +79,10 @@ def _task(call: Call) -> Any:
     if call.is_unknown:
         return None
     if call.op == "submit":
-        return number(call, call.result)
+        return require_int(call, call.result)
     if not isinstance(call.result, dict) or "token" not in call.result:
         raise BadResult(call, "its result must be an object with id and token")
-    return number(call, call.result.get("id"), "the id")
+    return require_int(call, call.result.get("id"), "the id")
 
 
 class WholeQueueModel(StagedModel):
@@ -83,90 +91,99 @@ class WholeQueueModel(StagedModel):
     EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
     HOLDS = ("try_take", "fail", "complete_many")
 
-    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+    def execute(self, queue: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
         match call.op, args:
             case "submit_many", [list(values), int(priority), delay, _]:
-                ids = [it.submitted + 1 + at for at in range(len(values))]
+                ids = [queue.submitted + 1 + offset for offset in range(len(values))]
                 new = {"priority": priority, "state": "delayed" if delay else "ready", "token": None}
-                it.tasks += [{"id": id, "value": value, **new} for id, value in zip(ids, values, strict=True)]
-                it.submitted += len(ids)
+                queue.tasks += [
+                    {"id": id, "value": value, **new} for id, value in zip(ids, values, strict=True)
+                ]
+                queue.submitted += len(ids)
                 return ids
             case "try_take", _:
-                ready = _having(it, state="ready")
-                if not ready or (it.running is not None and len(_having(it, state=ASSIGNED)) >= it.running):
+                ready = _find_tasks(queue, state="ready")
+                if not ready or (
+                    queue.running is not None and len(_find_tasks(queue, state=ASSIGNED)) >= queue.running
+                ):
                     return None
                 task = max(ready, key=lambda one: one["priority"])
                 task.update(state=ASSIGNED, token=token_of(call))
                 return {"id": task["id"], "value": task["value"]}
             case "fail" | "release", [id, token, *delay]:
                 state = "dead" if delay == [None] else "delayed" if any(delay) else "ready"
-                return _become(_having(it, id=id, token=token), state)
+                return _set_task_states(_find_tasks(queue, id=id, token=token), state)
             case "expire", [token]:
-                return _become(_having(it, token=token), "ready")
+                return _set_task_states(_find_tasks(queue, token=token), "ready")
             case "retry", [id]:
-                return any(_become(_having(it, id=id, state=one), "ready") for one in ("dead", "delayed"))
+                return any(
+                    _set_task_states(_find_tasks(queue, id=id, state=one), "ready")
+                    for one in ("dead", "delayed")
+                )
             case "complete_many", _:
-                done = [bool(_remove(it, id=id, token=token)) for id, token in _pairs(call)]
-                it.completed += sum(done)
+                done = [bool(_remove(queue, id=id, token=token)) for id, token in _parse_id_token_pairs(call)]
+                queue.completed += sum(done)
                 return done
             case "remove", [id]:
-                return bool(_remove(it, id=id))
+                return bool(_remove(queue, id=id))
             case "clear", [True]:
-                return _remove(it, state="ready") + _remove(it, state="delayed")
+                return _remove(queue, state="ready") + _remove(queue, state="delayed")
             case "clear", _:
-                it.tasks = []
+                queue.tasks = []
                 return None
             case "set_limits", [int() | None as running]:
-                it.running = running
+                queue.running = running
                 return None
-        return self._read(it, call)
+        return self._read(queue, call)
 
-    def _read(self, it: SimpleNamespace, call: Call) -> Any:
+    def _read(self, queue: SimpleNamespace, call: Call) -> Any:
         match call.op, call.args:
             case "extend", [id, token, _]:
-                return bool(_having(it, id=id, token=token))
+                return bool(_find_tasks(queue, id=id, token=token))
             case "get", [id]:
-                return next(map(_listed, _having(it, id=id)), None)
+                return next(map(_describe_task, _find_tasks(queue, id=id)), None)
             case "tasks", _:
-                return [*map(_listed, it.tasks)]
+                return [*map(_describe_task, queue.tasks)]
             case "dead_letters", _:
-                return [*map(_listed, _having(it, state="dead"))]
+                return [*map(_describe_task, _find_tasks(queue, state="dead"))]
             case "limits", _:
-                return {"running": it.running}
+                return {"running": queue.running}
             case "stats", _:
-                counts = {one: len(_having(it, state=one)) for one in ("ready", "delayed", ASSIGNED, "dead")}
-                return {**counts, "submitted": it.submitted, "completed": it.completed}
-        raise unknown(call)
+                counts = {
+                    one: len(_find_tasks(queue, state=one)) for one in ("ready", "delayed", ASSIGNED, "dead")
+                }
+                return {**counts, "submitted": queue.submitted, "completed": queue.completed}
+        raise unsupported_error(call)
 
-    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+    def abandon(self, queue: SimpleNamespace, call: Call, is_lost: bool) -> None:
         if call.op == "complete_many":
-            tokens = [token for _, token in _pairs(call)]
+            tokens = [token for _, token in _parse_id_token_pairs(call)]
         else:
             tokens = call.args[1:2] or [token_of(call)]
-        _become([task for task in it.tasks if task["token"] in tokens], "ready")
+        _set_task_states([task for task in queue.tasks if task["token"] in tokens], "ready")
 
 
-def _having(it: SimpleNamespace, **fields: Any) -> list[dict[str, Any]]:
-    return [task for task in it.tasks if fields.items() <= task.items()]
+def _find_tasks(queue: SimpleNamespace, **fields: Any) -> list[dict[str, Any]]:
+    return [task for task in queue.tasks if fields.items() <= task.items()]
 
 
-def _become(tasks: list[dict[str, Any]], state: str) -> bool:
+def _set_task_states(tasks: list[dict[str, Any]], state: str) -> bool:
     for task in tasks:
         task.update(state=state, token=None)
     return bool(tasks)
 
 
-def _remove(it: SimpleNamespace, **fields: Any) -> int:
-    found = _having(it, **fields)
-    it.tasks = [task for task in it.tasks if task not in found]
-    return len(found)
+def _remove(queue: SimpleNamespace, **fields: Any) -> int:
+    matches = _find_tasks(queue, **fields)
+    queue.tasks = [task for task in queue.tasks if task not in matches]
+    return len(matches)
 
 
-def _listed(task: dict[str, Any]) -> dict[str, Any]:
+def _describe_task(task: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in task.items() if name != "token"}
 
 
-def _pairs(call: Call) -> list[Any]:
+def _parse_id_token_pairs(call: Call) -> list[Any]:
     pairs = call.args[0]
     if not isinstance(pairs, list) or not all(isinstance(one, list) and len(one) == 2 for one in pairs):
         raise BadResult(call, "it needs an array with the id and token of each task")
@@ -196,7 +213,7 @@ KIND: Final = Kind(
     },
     model=lambda calls: TaskModel(),
     key_model=TaskModel,
-    key=_task,
+    key=_task_id,
     plain=frozenset(_PLAIN),
     plain_model=WholeQueueModel(),
 )

@@ -27,21 +27,21 @@ from quorate.bench.verify.world.hosts import Hosts
 from quorate.bench.verify.world.wires import Listener
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.node.rollbacks import Rollbacks
+from quorate.shards.node.rollbacks import RollbackDetector
 from quorate.shards.storage.database import steps
 from quorate.shards.storage.database.cache import CacheDirectory
-from quorate.shards.storage.database.journal import Record, objection
+from quorate.shards.storage.database.journal import Record, find_takeover_obstacle
 from quorate.shards.storage.database.roles import ACTIVE, STANDBY, RoleSettings
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
-MEMORY: Final = "/dev/shm"
-MEMORY_BYTES_MIN: Final = 1 << 30
-PATIENCE_MS: Final = 3000
+SHM_DIRECTORY: Final = "/dev/shm"
+SHM_FREE_BYTES_MIN: Final = 1 << 30
+BLOCKED_POLL_MS: Final = 3000
 """After healing, the operator checks this often whether the journal stays blocked."""
 BALLASTS: Final = (0, 20_000, 20_000, 40_000, 40_000)
 """Sizes in bytes of the filler notes that inflate the journal. Each run draws one for
 ``Shared.ballast_bytes``."""
-_SIZES: Final = StoreSettings(write_buffer_bytes=4 << 20)
+_STORE_SETTINGS: Final = StoreSettings(write_buffer_bytes=4 << 20)
 
 
 class DatabaseCluster(Hosts[bytes, Any]):
@@ -80,9 +80,9 @@ class DatabaseCluster(Hosts[bytes, Any]):
             engine=draw_settings(seed, machines or {}),
             groups=groups,
             ballast_bytes=ballast_bytes,
-            entered=self._entered,
-            node_started=self._node_started,
-            node_stopped=self._node_stopped,
+            entered=self._on_record_appended,
+            node_started=self._on_node_started,
+            node_stopped=self._on_node_stopped,
             ended=self.crash,
         )
         self._terminated: Final[dict[NodeId, bool]] = {}
@@ -114,7 +114,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
     def terminate(self, node: NodeId) -> None:
         """Sends TERM to the process."""
-        self.say(f"node {node} gets TERM")
+        self.trace_fault(f"node {node} gets TERM")
         self._terminated.setdefault(node, False)
         self.processes[node].run(self.processes[node].terminate)
 
@@ -132,11 +132,13 @@ class DatabaseCluster(Hosts[bytes, Any]):
         else:
             self.ensure_up(node)
 
-    def _node_started(self, node: NodeId) -> None:
-        self.started(node)  # Looked up on each call, because ``self.started`` is replaced after ``__init__``.
+    def _on_node_started(self, node: NodeId) -> None:
+        self.on_started(
+            node
+        )  # Looked up on each call, because ``self.started`` is replaced after ``__init__``.
 
-    def _node_stopped(self, node: NodeId) -> None:
-        self.stopped(node)
+    def _on_node_stopped(self, node: NodeId) -> None:
+        self.on_stopped(node)
 
     def listener(self, node: NodeId) -> Listener:
         """Returns a listener for the clients of a running node. It refuses a client that has seen newer state
@@ -145,7 +147,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
         if process.node is None:
             raise InvariantViolation(f"n{node} listens without a node")
         return Listener(
-            process.node, Rollbacks(process.node.engine, partial(setattr, process.roles, "doubt")).refusal
+            process.node,
+            RollbackDetector(process.node.engine, partial(setattr, process.roles, "doubt")).refusal,
         )
 
     def close(self) -> None:
@@ -156,27 +159,29 @@ class DatabaseCluster(Hosts[bytes, Any]):
         finally:
             self._directories.close()
 
-    def _entered(self, node: NodeId, record: Record) -> Commit:
+    def _on_record_appended(self, node: NodeId, record: Record) -> Commit:
         self.trace(
             "db",
             f"record {record.seq} by n{node}, base {record.base}, {len(record.body)} bytes, "
             f"{xxh3_64_intdigest(record.body):016x}{', turns' if record.turns else ''}",
         )
-        commit = self._checks.entered(record)
-        is_repeated = any(contains(rows, record) for rows in self.server.former)
-        self.events["records sent again"] += is_repeated
-        is_cut = record.body.startswith(steps.MORE)
+        commit = self._checks.check_appended(record)
+        is_resent = any(contains(rows, record) for rows in self.server.old_histories)
+        self.events["records sent again"] += is_resent
+        is_partial_message = record.body.startswith(steps.MORE_PARTS)
         points = {
             "committed": True,
             "taken_over": record.writer != self.server.rows[-2].record.writer,
-            "in_message": is_cut,
+            "in_message": is_partial_message,
             "copy_begun": record.turns,
-            "repairing": is_repeated,
+            "repairing": is_resent,
             "in_copy": record.base < self.server.rows[-1].began,
         }
         try:
-            for point in (point for point, is_there in points.items() if is_there and node in self.processes):
-                self.failpoints.passes(node, point)
+            for point in (
+                point for point, is_reached in points.items() if is_reached and node in self.processes
+            ):
+                self.failpoints.reach_point(node, point)
         except Died as died:
             self.trace(f"n{node}", f"dies at {died}")
             for other in self.nodes:
@@ -188,14 +193,14 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
     def begin_healing(self) -> None:
         """Called just before the faults end. Starts polling for a journal that stays blocked."""
-        self.heap.after(0, partial(self._operate, was_blocked=False))
+        self.heap.after(0, partial(self._poll_blocked_journal, was_blocked=False))
 
-    def _operate(self, *, was_blocked: bool) -> None:
+    def _poll_blocked_journal(self, *, was_blocked: bool) -> None:
         is_blocked = self._is_rightly_blocked()
         if was_blocked and is_blocked:
-            self._bring_back()
+            self._restore_primary()
             is_blocked = False
-        self.heap.after(PATIENCE_MS, partial(self._operate, was_blocked=is_blocked))
+        self.heap.after(BLOCKED_POLL_MS, partial(self._poll_blocked_journal, was_blocked=is_blocked))
 
     def _is_rightly_blocked(self) -> bool:
         """Whether the journal is legitimately blocked after a failover: no process may take over, because
@@ -204,14 +209,16 @@ class DatabaseCluster(Hosts[bytes, Any]):
         if not server.rows or any(process.roles.role == ACTIVE for process in self.processes.values()):
             return False
         is_unchecked = server.head.timeline != server.timeline and not self.settings.is_lossless
-        has_lost = any(not contains(server.rows, rows[-1].record) for rows in server.former)
-        return (is_unchecked or has_lost) and bool(objection(server.look(), self.settings.is_lossless))
+        has_lost = any(not contains(server.rows, rows[-1].record) for rows in server.old_histories)
+        return (is_unchecked or has_lost) and bool(
+            find_takeover_obstacle(server.look(), self.settings.is_lossless)
+        )
 
-    def _bring_back(self) -> None:
+    def _restore_primary(self) -> None:
         """Brings back a primary with all acknowledged records. Unlike ``recover``, that lets the checker
         judge the whole run. Processes that have seen other records start with an empty ``--data``."""
         server, acknowledged = self.server, self._checks.acknowledged
-        server.bring_back((acknowledged and self._checks.history_of(acknowledged)) or server.rows)
+        server.restore_primary((acknowledged and self._checks.history_of(acknowledged)) or server.rows)
         self.trace("world", f"the journal stays blocked: a primary with {server.head.seq} records returns")
         self.events["former primaries brought back"] += 1
         for node, process in sorted(self.processes.items()):
@@ -223,16 +230,16 @@ class DatabaseCluster(Hosts[bytes, Any]):
     # --- Checks after healing -----------------------------------------------------------------------
 
     @property
-    def _serving(self) -> list[ActiveNode]:
+    def _serving_nodes(self) -> list[ActiveNode]:
         return [one.node for one in self.processes.values() if one.node is not None and one.node.engine.ready]
 
     def has_no_attempts(self) -> bool:
         """Whether all transactions across groups have ended."""
-        return not any(has_attempts(node.engine) for node in self._serving)
+        return not any(has_attempts(node.engine) for node in self._serving_nodes)
 
     def has_no_sessions(self) -> bool:
         """Whether a node serves, and has no session left."""
-        groups = [driver for node in self._serving for driver in node.engine.groups.values()]
+        groups = [driver for node in self._serving_nodes for driver in node.engine.groups.values()]
         return bool(groups) and not any(driver.applier.sessions for driver in groups)
 
     def has_converged(self) -> bool:
@@ -245,7 +252,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
                 process.compare_ms = 0
         roles = sorted(one.roles.role for one in processes)
         return (
-            len(self._serving) == 1
+            len(self._serving_nodes) == 1
             and roles == [ACTIVE, *[STANDBY] * (len(self.nodes) - 1)]
             and all(one.compare_ms and not one.roles.problem for one in processes)
         )
@@ -275,13 +282,13 @@ class _Directories:
 
     def _path(self, name: str) -> Path:
         if self._root is None:
-            self._root = Path(tempfile.mkdtemp(prefix="quorate-simulate-", dir=_memory()))
+            self._root = Path(tempfile.mkdtemp(prefix="quorate-simulate-", dir=_find_memory_directory()))
         return self._root / name
 
     def open(self, name: str, *, is_new: bool) -> CacheDirectory:
         if is_new:
             shutil.rmtree(self._path(name), ignore_errors=True)
-        return CacheDirectory(self._path(name), _SIZES)
+        return CacheDirectory(self._path(name), _STORE_SETTINGS)
 
     def new_store(self) -> RocksStore:
         self._cold = self._cold or self.open("cold", is_new=True)
@@ -297,12 +304,12 @@ class _Directories:
             shutil.rmtree(self._root, ignore_errors=True)
 
 
-def _memory() -> str | None:
+def _find_memory_directory() -> str | None:
     """Returns a directory in memory for the caches, because on a disk each new store waits for syncs. Returns
     None if ``TMPDIR`` is set, or if that directory is not writable or lacks space."""
-    if "TMPDIR" in os.environ or not os.access(MEMORY, os.W_OK):
+    if "TMPDIR" in os.environ or not os.access(SHM_DIRECTORY, os.W_OK):
         return None
-    return MEMORY if shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN else None
+    return SHM_DIRECTORY if shutil.disk_usage(SHM_DIRECTORY).free >= SHM_FREE_BYTES_MIN else None
 
 
 def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:

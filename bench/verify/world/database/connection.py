@@ -62,10 +62,10 @@ class Owner(Protocol):
     def after(self, delay_ms: int, action: Action) -> None:
         """Runs an action in the process after a delay, measured by the process's clock."""
 
-    def asks(self) -> None:
+    def on_statement_begun(self) -> None:
         """Called when the process begins a statement."""
 
-    def answered(self, error: JournalError | None) -> None:
+    def on_statement_ended(self, error: JournalError | None) -> None:
         """Called when a statement has ended. ``error`` is None if it succeeded."""
 
 
@@ -90,7 +90,7 @@ class SimJournal:
         self._owner: Final = owner
         self._patience_ms: Final = patience_ms
         self._entered: Final = entered
-        self._open = Future()
+        self._pending_answer = Future()
         self._has_given_up = False
         self.commit: Commit | None = None
         """The last append that the process knows to have succeeded."""
@@ -99,35 +99,35 @@ class SimJournal:
         """Fails the statement in progress and all later ones, as when the deadline of ``Connection.hurry``
         passes."""
         self._has_given_up = True
-        self._open.resume(error=JournalError("no answer before this process stopped"))
+        self._pending_answer.resume(error=JournalError("no answer before this process stopped"))
 
     async def create(self, first: Record) -> None:
-        await self._ask(partial(self._server.create, first))
+        await self._execute(partial(self._server.create, first))
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
-        return await self._ask(partial(self._server.look, report, forget))
+        return await self._execute(partial(self._server.look, report, forget))
 
-    async def since(self, seq: int) -> Sequence[Record]:
+    async def read_since(self, seq: int) -> Sequence[Record]:
         count = self._random.randint(2, 9) if self._happens(SHORT_READS) else SINCE_RECORDS
-        return await self._ask(partial(self._server.since, seq, count))
+        return await self._execute(partial(self._server.since, seq, count))
 
-    async def append(self, record: Record, former: bytes, timeline: int) -> None:
-        self.commit = await self._ask(partial(self._append, record, former, timeline))
+    async def append(self, record: Record, previous_writer: bytes, timeline: int) -> None:
+        self.commit = await self._execute(partial(self._append, record, previous_writer, timeline))
 
     def seek(self, timeline: int) -> None:
         """Does nothing: the model has one primary at a time, so there is no other server to find."""
 
-    def _append(self, record: Record, former: bytes, timeline: int) -> Commit:
-        self._server.append(record, former, timeline)
+    def _append(self, record: Record, previous_writer: bytes, timeline: int) -> Commit:
+        self._server.append(record, previous_writer, timeline)
         commit = self._entered(record)
         if self._conditions.stalls:
             raise JournalError("the wait for the replica was cancelled")
         self._server.replicated = record.seq
         return commit
 
-    async def _ask(self, statement: Callable[[], T]) -> T:
-        self._owner.asks()
-        answer = self._open = Future()
+    async def _execute(self, statement: Callable[[], T]) -> T:
+        self._owner.on_statement_begun()
+        answer = self._pending_answer = Future()
         if self._has_given_up:
             self.give_up()
         else:
@@ -135,18 +135,18 @@ class SimJournal:
         try:
             result: T = await answer
         except JournalError as error:
-            self._owner.answered(error)
+            self._owner.on_statement_ended(error)
             raise
-        self._owner.answered(None)
+        self._owner.on_statement_ended(None)
         return result
 
     def _send(self, statement: Callable[[], object], answer: Future) -> None:
         quality, arrive = self._conditions.quality, partial(self._arrive, statement, answer)
         self._owner.after(self._patience_ms, lambda: answer.resume(error=JournalError("no answer in time")))
         if self._happens(quality.lost_requests):
-            self._lose(answer)
+            self._break_connection(answer)
         elif self._happens(quality.late):
-            self._lose(answer)
+            self._break_connection(answer)
             latest_ms = self._random.choice((20, 3 * self._patience_ms))
             self._heap.after(self._random.randint(1, latest_ms), arrive)
         else:
@@ -166,11 +166,11 @@ class SimJournal:
 
     def _reply(self, answer: Future, result: Any, error: JournalError | None) -> None:
         if self._conditions.outages == 0 and self._happens(self._conditions.quality.lost_answers):
-            self._lose(answer)
+            self._break_connection(answer)
         else:
             self._deliver(partial(answer.resume, result, error))
 
-    def _lose(self, answer: Future) -> None:
+    def _break_connection(self, answer: Future) -> None:
         """Breaks the connection. Usually the process gets an error at once; otherwise its statement times
         out."""
         if self._random.randrange(8):

@@ -24,7 +24,7 @@ from typing import Final
 
 from quorate.bench.verify.world.database.cluster import DatabaseCluster
 from quorate.bench.verify.world.database.connection import Quality
-from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes, one_node
+from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes, draw_node
 from quorate.bench.verify.world.target import Details
 from quorate.primitives.errors import InvariantViolation
 
@@ -40,32 +40,32 @@ POINTS: Final = {
 """For each failpoint name, the state in which the process dies."""
 
 
-def _nothing(random: Random, nodes: Nodes) -> Details:
+def _draw_nothing(random: Random, nodes: Nodes) -> Details:
     return {}
 
 
-def _failpoint(random: Random, nodes: Nodes) -> Details:
+def _draw_failpoint(random: Random, nodes: Nodes) -> Details:
     return {"point": random.choice(sorted(POINTS)), "hits": random.choice((1, 1, 2, 5))}
 
 
-def _deposition(random: Random, nodes: Nodes) -> Details:
+def _draw_depose_delay(random: Random, nodes: Nodes) -> Details:
     return {"after_ms": random.choice((1100, 1300, 2100, 2400))}
 
 
-def _slowness(random: Random, nodes: Nodes) -> Details:
+def _draw_slowness(random: Random, nodes: Nodes) -> Details:
     return {"delay_ms": random.choice((20, 150, 700))}
 
 
-def _losses(random: Random, nodes: Nodes) -> Details:
+def _draw_losses(random: Random, nodes: Nodes) -> Details:
     return {name: random.choice((0, 10, 100, 300)) for name in ("lost_requests", "lost_answers", "late")}
 
 
-def _sync_failover(random: Random, nodes: Nodes) -> Details:
+def _draw_sync_failover(random: Random, nodes: Nodes) -> Details:
     return {"stall_ms": random.choice((0, 20, 300)), "down_ms": random.choice((0, 100, 1500))}
 
 
-def _async_failover(random: Random, nodes: Nodes) -> Details:
-    return {**_sync_failover(random, nodes), "records": random.choice((1, 3, 20, 200))}
+def _draw_async_failover(random: Random, nodes: Nodes) -> Details:
+    return {**_draw_sync_failover(random, nodes), "records": random.choice((1, 3, 20, 200))}
 
 
 def _stop(target: DatabaseCluster, details: Details) -> Course:
@@ -75,10 +75,10 @@ def _stop(target: DatabaseCluster, details: Details) -> Course:
         target.start_again(details["node"])
 
 
-def _die_there(target: DatabaseCluster, details: Details) -> Course:
+def _die_at_failpoint(target: DatabaseCluster, details: Details) -> Course:
     """Arms a failpoint in every running process. Only the writer reaches failpoints, and any process may be
     the writer."""
-    target.say(f"a process will die at {details['point']}, time {details['hits']}")
+    target.trace_fault(f"a process will die at {details['point']}, time {details['hits']}")
     were_up = [node for node in target.nodes if target.is_up(node)]
     for node in were_up:
         target.failpoints.arm(node, details["point"], details["hits"])
@@ -90,10 +90,10 @@ def _die_there(target: DatabaseCluster, details: Details) -> Course:
 
 def _cut_off(target: DatabaseCluster, details: Details) -> Course:
     node, conditions = details["node"], target.conditions
-    target.say(f"node {node} is cut off from the database")
+    target.trace_fault(f"node {node} is cut off from the database")
     conditions.cuts[node] += 1
     yield None
-    target.say(f"node {node} reaches the database again")
+    target.trace_fault(f"node {node} reaches the database again")
     conditions.cuts[node] -= 1
     held, conditions.held = conditions.held, []
     for arrive in held:
@@ -112,28 +112,30 @@ def _depose(target: DatabaseCluster, details: Details) -> Course:
         next(cut, None)
 
 
-def _worsen(target: DatabaseCluster, details: Details) -> Course:
-    conditions, usual = target.conditions, Quality()
+def _degrade_link(target: DatabaseCluster, details: Details) -> Course:
+    conditions, default_quality = target.conditions, Quality()
     conditions.quality = replace(conditions.quality, **details)
-    target.say(f"statements have {conditions.quality}")
+    target.trace_fault(f"statements have {conditions.quality}")
     yield None
-    conditions.quality = replace(conditions.quality, **{name: getattr(usual, name) for name in details})
-    target.say(f"statements have {conditions.quality}")
+    conditions.quality = replace(
+        conditions.quality, **{name: getattr(default_quality, name) for name in details}
+    )
+    target.trace_fault(f"statements have {conditions.quality}")
 
 
 def _outage(target: DatabaseCluster, details: Details) -> Course:
-    target.say("the database is down")
+    target.trace_fault("the database is down")
     target.conditions.outages += 1
     yield details.get("down_ms")
-    target.say("the database is up")
+    target.trace_fault("the database is up")
     target.conditions.outages -= 1
 
 
 def _stall(target: DatabaseCluster, details: Details) -> Course:
-    target.say("the replica stalls")
+    target.trace_fault("the replica stalls")
     target.conditions.stalls += 1
     yield None
-    target.say("the replica goes on")
+    target.trace_fault("the replica goes on")
     target.conditions.stalls -= 1
 
 
@@ -142,29 +144,29 @@ def _dump(target: DatabaseCluster, details: Details) -> Course:
     single instant, and takes no lock that blocks the journal."""
     server = target.server
     if server.rows:
-        target.say("a dump begins")
+        target.trace_fault("a dump begins")
         if server.since(server.head.base, 1)[0].seq != server.head.base:
             raise InvariantViolation(f"a dump lacks record {server.head.base}, the first of the last copy")
         yield None
-        target.say("the dump ends")
+        target.trace_fault("the dump ends")
 
 
 def _fail_over(target: DatabaseCluster, details: Details) -> Course:
     """Fails the database over. The new primary lacks the unreplicated records, and ``records`` more before
     them. It keeps the last takeover unless the plan sets ``loses_takeover``, a case that the manual lists as
     a limitation."""
-    server, goes_on = target.server, True
+    server, is_active = target.server, True
     if details["stall_ms"]:
         target.conditions.stalls += 1
-        goes_on = yield details["stall_ms"]
+        is_active = yield details["stall_ms"]
         target.conditions.stalls -= 1
     if server.rows:
         last = max(server.replicated - details.get("records", 0), server.last_takeover)
         if details.get("loses_takeover"):
             last = max(server.last_takeover - 1, 1)
-        target.say(f"the database fails over, with {last} of {len(server.rows)} records")
+        target.trace_fault(f"the database fails over, with {last} of {len(server.rows)} records")
         server.fail_over(last)
-        if goes_on:
+        if is_active:
             yield from _outage(target, details)
 
 
@@ -172,16 +174,16 @@ DATABASE_KINDS: Final[dict[str, Kind]] = {
     **{one: KINDS[one] for one in ("crash_all", "freeze", "clock", "clock_jump", "client", "burst")},
     "crash": replace(KINDS["crash"], times=2),
     "sleep": replace(KINDS["sleep"], times=5),
-    "stop": Kind(one_node, _stop),
-    "failpoint": Kind(_failpoint, _die_there, times=2),
-    "cut_off": Kind(one_node, _cut_off, times=3),
-    "depose": Kind(_deposition, _depose, times=5),
-    "slow_database": Kind(_slowness, _worsen),
-    "lost_statements": Kind(_losses, _worsen),
-    "stall_replica": Kind(_nothing, _stall),
-    "outage": Kind(_nothing, _outage),
-    "dump": Kind(_nothing, _dump, times=3),
-    "sync_failover": Kind(_sync_failover, _fail_over),
-    ASYNC_FAILOVER: Kind(_async_failover, _fail_over),
+    "stop": Kind(draw_node, _stop),
+    "failpoint": Kind(_draw_failpoint, _die_at_failpoint, times=2),
+    "cut_off": Kind(draw_node, _cut_off, times=3),
+    "depose": Kind(_draw_depose_delay, _depose, times=5),
+    "slow_database": Kind(_draw_slowness, _degrade_link),
+    "lost_statements": Kind(_draw_losses, _degrade_link),
+    "stall_replica": Kind(_draw_nothing, _stall),
+    "outage": Kind(_draw_nothing, _outage),
+    "dump": Kind(_draw_nothing, _dump, times=3),
+    "sync_failover": Kind(_draw_sync_failover, _fail_over),
+    ASYNC_FAILOVER: Kind(_draw_async_failover, _fail_over),
 }
 """The kinds of faults for a cluster on a database, by name."""

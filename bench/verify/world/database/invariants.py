@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.world.database.server import Row, Server, contains
 from quorate.primitives.errors import InvariantViolation
 from quorate.shards.storage.database import steps
-from quorate.shards.storage.database.follower import Caches, Follower
-from quorate.shards.storage.database.journal import JournalError, JournalState, Record, Report, finish
+from quorate.shards.storage.database.follower import CacheProvider, Follower
+from quorate.shards.storage.database.journal import JournalError, JournalState, Record, Report, run_blocking
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.store.batch import FAMILIES
 from quorate.shards.storage.store.rocks import RocksStore
@@ -82,79 +82,85 @@ class JournalChecks:
         self._step_bytes = 0
         """The size of the largest step so far. ``_copy_bytes`` is that of the largest copy."""
 
-    def entered(self, record: Record) -> Commit:
+    def check_appended(self, record: Record) -> Commit:
         """Checks the journal after ``record`` was appended, and returns the state at that commit."""
         rows, acknowledged = self._server.rows, self.acknowledged
         if record.seq != len(rows):
             raise InvariantViolation(f"record {record.seq} enters behind record {len(rows) - 1}")
         if (record.seq, record.writer) not in self._sums:
-            self._sums[record.seq, record.writer] = self._sum_up(record)
+            self._sums[record.seq, record.writer] = self._compute_sums(record)
         self._check_size()
         lacked = None if acknowledged is None or contains(rows, acknowledged) else acknowledged
         return Commit(record, self._sums_at(record.seq).batches, lacked)
 
-    def relies_on(self, who: str, commit: Commit | None, batches: int) -> None:
+    def check_durable(self, process_name: str, commit: Commit | None, batches: int) -> None:
         """Checks that what a node treats as durable is in the journal. Called when the node starts, or learns
         of a sync. ``commit`` is its process's last successful append. ``batches`` is how many batches since
         the takeover the node now treats as durable."""
         if commit is None or commit.batches < batches:
-            had = 0 if commit is None else commit.batches
-            raise InvariantViolation(f"{who} takes {batches} batches for durable, but has committed {had}")
-        record, before = commit.record, self.acknowledged
+            committed = 0 if commit is None else commit.batches
+            raise InvariantViolation(
+                f"{process_name} takes {batches} batches for durable, but has committed {committed}"
+            )
+        record, acknowledged = commit.record, self.acknowledged
         if commit.lacked is not None:
             raise InvariantViolation(
-                f"{who} serves from record {record.seq} of a journal that lacks the acknowledged record "
+                f"{process_name} serves from record {record.seq} of a journal that lacks the acknowledged record "
                 f"{commit.lacked.seq}"
             )
-        if before is not None and self.history_of(before, record) is None:
+        if acknowledged is not None and self.history_of(acknowledged, record) is None:
             raise InvariantViolation(
-                f"{who} serves from record {record.seq}, but record {before.seq} of another history was "
+                f"{process_name} serves from record {record.seq}, but record {acknowledged.seq} of another history was "
                 "acknowledged"
             )
-        if before is None or record.seq > before.seq:
+        if acknowledged is None or record.seq > acknowledged.seq:
             self.acknowledged = record
 
     def history_of(self, *records: Record) -> list[Row] | None:
         """The rows of the latest primary that had all these records."""
-        histories = (self._server.rows, *reversed(self._server.former))
+        histories = (self._server.rows, *reversed(self._server.old_histories))
         return next((rows for rows in histories if all(contains(rows, one) for one in records)), None)
 
     def _sums_at(self, seq: int) -> _Sums:
         return self._sums[seq, self._server.rows[seq - 1].record.writer] if seq > 1 else _Sums(0, 0, 0, 0)
 
-    def _sum_up(self, record: Record) -> _Sums:
+    def _compute_sums(self, record: Record) -> _Sums:
         batches, copied, counted, takeovers = self._sums_at(record.seq - 1)
         if record.writer != self._server.rows[-2].record.writer:
             batches, takeovers = 0, takeovers + 1
             self._events["takeovers"] += 1
-            self._events["unfinished messages"] += self._server.rows[-2].record.body.startswith(steps.MORE)
+            self._events["unfinished messages"] += self._server.rows[-2].record.body.startswith(
+                steps.MORE_PARTS
+            )
         if record.turns:
             copied = 0
-        message = self._message() if record.body.startswith(steps.LAST) else []
+        message = self._read_last_message() if record.body.startswith(steps.LAST_PART) else []
         ends_copy = any(isinstance(step, steps.Copied) for step in message)
         self._events["copies"] += ends_copy
         if record.base != self._server.rows[-2].record.base and not ends_copy:
             raise InvariantViolation(f"record {record.seq} names a copy that is not whole: {record.base}")
         if message:
-            counted += steps.RECORD_BYTES
+            counted += steps.RECORD_OVERHEAD_BYTES
             for step in message:
                 size = len(steps.encode(step))
                 counted += size
                 batches += isinstance(step, steps.Batch)
                 copied += size if isinstance(step, steps.Copy) else 0
-                self._step_bytes = max(self._step_bytes, size + steps.RECORD_BYTES)
+                self._step_bytes = max(self._step_bytes, size + steps.RECORD_OVERHEAD_BYTES)
                 self._copy_bytes = max(self._copy_bytes, copied)
         return _Sums(batches, copied, counted, takeovers)
 
-    def _message(self) -> list[steps.Step]:
+    def _read_last_message(self) -> list[steps.Step]:
         """The message that ends in the last record."""
         rows, last = self._server.rows, self._server.head
-        bodies, at = [last.body], len(rows) - 2
-        while (one := rows[at].record).writer == last.writer and not one.body.startswith(steps.LAST):
-            bodies.append(one.body)
-            at -= 1
+        bodies, index = [last.body], len(rows) - 2
+        while (record := rows[index].record).writer == last.writer and not record.body.startswith(
+            steps.LAST_PART
+        ):
+            bodies.append(record.body)
+            index -= 1
         self._events["split messages"] += any(bodies[1:])
-        return steps.steps_of(bodies[::-1], last.seq)
+        return steps.decode_message(bodies[::-1], last.seq)
 
     def _check_size(self) -> None:
         """Checks the journal's size against the bound in the manual: two complete copies with the writes
@@ -174,14 +180,14 @@ class JournalChecks:
 class CacheChecks:
     """Compares caches with the writer's store as it was at the same record."""
 
-    def __init__(self, server: Server, caches: Caches, events: Counter[str]) -> None:
+    def __init__(self, server: Server, caches: CacheProvider, events: Counter[str]) -> None:
         """``caches``: where to build cold caches."""
         self._server: Final = server
         self._caches: Final = caches
         self._events: Final = events
         self._images: dict[tuple[int, bytes], Image] = {}
 
-    def written(self, record: Record, image: Image) -> None:
+    def save_image(self, record: Record, image: Image) -> None:
         """Remembers the contents of the writer's store as of a record."""
         self._images[record.seq, record.writer] = image
         if len(self._images) > IMAGES_KEPT:
@@ -191,14 +197,14 @@ class CacheChecks:
         """Forgets the images of a store that closes."""
         self._images = {key: image for key, image in self._images.items() if image.store is not store}
 
-    def check_warm(self, who: str, follower: Follower) -> bool:
+    def check_warm(self, process_name: str, follower: Follower) -> bool:
         """Checks a standby's cache. Returns False if the writer's store at its record is not known."""
         last, cache = follower.last, follower.cache
         if last is None or cache is None or not follower.is_whole:
             return False
         expected = self._images.get((last.seq, last.writer))
         if expected is not None:
-            _compare(f"at record {last.seq} the cache of {who}", cache, expected)
+            _compare(f"at record {last.seq} the cache of {process_name}", cache, expected)
             self._events["warm caches compared"] += 1
         return expected is not None
 
@@ -210,7 +216,7 @@ class CacheChecks:
             return False
         follower = Follower(_Reader(self._server), self._caches)
         try:
-            while finish(follower.follow(head)) and follower.last is not None:
+            while run_blocking(follower.replay_next(head)) and follower.last is not None:
                 pass
         except JournalError as error:
             raise InvariantViolation(f"at record {head.seq} no new process can start: {error}") from error
@@ -227,7 +233,7 @@ class _Reader:
     def __init__(self, server: Server) -> None:
         self._server: Final = server
 
-    async def since(self, seq: int) -> list[Record]:
+    async def read_since(self, seq: int) -> list[Record]:
         return self._server.since(seq)
 
     async def look(self, report: Report | None = None, forget: object = ()) -> JournalState:
@@ -236,7 +242,7 @@ class _Reader:
     async def create(self, first: Record) -> None:
         raise InvariantViolation("a follower creates a journal")
 
-    async def append(self, record: Record, former: bytes, timeline: int) -> None:
+    async def append(self, record: Record, previous_writer: bytes, timeline: int) -> None:
         raise InvariantViolation("a follower appends a record")
 
     def seek(self, timeline: int) -> None:
@@ -244,10 +250,10 @@ class _Reader:
 
 
 def _compare(what: str, cache: Cache, image: Image) -> None:
-    for (name, found), expected in zip(Image(cache).tables.items(), image.tables.values(), strict=True):
-        if found != expected:
-            key = min(key for key in found.keys() | expected.keys() if found.get(key) != expected.get(key))
+    for (name, actual), expected in zip(Image(cache).tables.items(), image.tables.values(), strict=True):
+        if actual != expected:
+            key = min(key for key in actual.keys() | expected.keys() if actual.get(key) != expected.get(key))
             raise InvariantViolation(
-                f"{what} differs from the writer's store: {name} {key.hex()} is {found.get(key)!r:.200}, not "
+                f"{what} differs from the writer's store: {name} {key.hex()} is {actual.get(key)!r:.200}, not "
                 f"{expected.get(key)!r:.200}"
             )

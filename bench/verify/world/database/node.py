@@ -65,32 +65,32 @@ class ActiveNode:
 
     def start(self, address: str, groups: int) -> None:
         """Loads the store, and bootstraps the cluster if the store is new."""
-        own = NodeInfo(self.node, NODE_NAME, address, "", self._store.cache.identity.store_id)
+        info = NodeInfo(self.node, NODE_NAME, address, "", self._store.cache.identity.store_id)
         self.engine.start()
-        self.engine.register(own, None)
-        self.engine.form(InitialCluster((own,), groups, 1, level=LEVEL))
+        self.engine.register(info, None)
+        self.engine.form(InitialCluster((info,), groups, 1, level=LEVEL))
         self.wake(0)
 
     def run(self, action: Action) -> None:
         self._in_process(lambda: action() if self.alive else None)
 
     def wake(self, delay_ms: int) -> None:
-        at = self._heap.now_ms + delay_ms
-        if self._round_at is None or at < self._round_at:
-            self._round_at = at
-            self._heap.at(at, lambda: self.run(lambda: self._round_due(at)))
+        due_ms = self._heap.now_ms + delay_ms
+        if self._round_at is None or due_ms < self._round_at:
+            self._round_at = due_ms
+            self._heap.at(due_ms, lambda: self.run(lambda: self._run_due_round(due_ms)))
 
-    def synced(self, round_number: int) -> None:
+    def on_synced(self, round_number: int) -> None:
         """Notifies the engine that a round is durable."""
         self.engine.sync_done(round_number)
         self.wake(0)
 
-    def _round_due(self, at: int) -> None:
-        if self._round_at != at:
+    def _run_due_round(self, due_ms: int) -> None:
+        if self._round_at != due_ms:
             return
         self._round_at = None
-        self._rounds = self._rounds + 1 if at == self._last_round_at else 1
-        self._last_round_at = at
+        self._rounds = self._rounds + 1 if due_ms == self._last_round_at else 1
+        self._last_round_at = due_ms
         if self._rounds > ROUNDS_A_MS_MAX:
             raise InvariantViolation("the engine runs round after round for nothing")
         effects = self.engine.round(self._send)

@@ -19,7 +19,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.journal import JournalError, Record
-from quorate.shards.storage.database.roles import ACTIVE, Roles, RoleSettings, Stopping, engine_settings
+from quorate.shards.storage.database.roles import ACTIVE, Roles, RoleSettings, Stopping, adapt_engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.store.rocks import RocksStore
 
@@ -79,7 +79,7 @@ class SimProcess:
         self.compare_ms = 0
         """The time of the next comparison with the writer's store. A standby compares its own cache; the
         writer compares a newly built one."""
-        self._who: Final = settings.name
+        self._trace_name: Final = settings.name
         self._shared: Final = shared
         self._clock: Final = clock
         self._random: Final = random
@@ -94,10 +94,10 @@ class SimProcess:
             entered=partial(shared.entered, number),
         )
         self.roles: Final = Roles(
-            self._journal, self, settings, clock=clock, random=random, seen=directory.seen
+            self._journal, self, settings, clock=clock, random=random, seen=directory.last_seen_record
         )
-        self._life: Final = self.roles.run()
-        self._task: Final[Task[None]] = Task(self._life, self._ended)
+        self._coroutine: Final = self.roles.run()
+        self._task: Final[Task[None]] = Task(self._coroutine, self._on_roles_ended)
         self._frozen = False
         self._backlog: list[Action] = []
         self._pause = Future()
@@ -108,7 +108,7 @@ class SimProcess:
         self._store: ShippingStore | None = None
         self._first_round = 0
         """The cache's last round at the takeover."""
-        self._requested: int | None = None
+        self._requested_round: int | None = None
         self._awaits_request = False
         self._image: Image | None = None
         """A snapshot of the store, from when the roles last collected its steps for the journal."""
@@ -155,51 +155,51 @@ class SimProcess:
     def _give_up(self) -> None:
         self._journal.give_up()
         if self.alive:
-            raise InvariantViolation(f"{self._who} still runs {STOP_MS} ms after TERM")
+            raise InvariantViolation(f"{self._trace_name} still runs {STOP_MS} ms after TERM")
 
     def kill(self) -> None:
         """Ends the process at once."""
         self.alive = False
         self._end_node()
         self._task.drop()
-        self._life.close()
+        self._coroutine.close()
         self._forget_images()
         self._directory.close()
 
-    def _ended(self, task: Task[None]) -> None:
+    def _on_roles_ended(self, task: Task[None]) -> None:
         if task.error is not None:
             raise task.error
         self._shared.ended(self.number)
 
     # --- Statements ---------------------------------------------------------------------------------
 
-    def asks(self) -> None:
+    def on_statement_begun(self) -> None:
         if self.node is not None and self._failing_ms is not None:
             first_ms, last_ms = self._failing_ms
             if last_ms - first_ms >= self.roles.settings.takeover_ms:
                 raise InvariantViolation(
-                    f"{self._who} keeps its clients after the database has failed for {last_ms - first_ms} ms"
+                    f"{self._trace_name} keeps its clients after the database has failed for {last_ms - first_ms} ms"
                 )
 
-    def answered(self, error: JournalError | None) -> None:
+    def on_statement_ended(self, error: JournalError | None) -> None:
         if error is None:
             self._failing_ms = None
         else:
             now_ms = self._clock.monotonic_ms()
             self._failing_ms = now_ms if self._failing_ms is None else self._failing_ms[0], now_ms
-            self._shared.trace(self._who, f"a statement fails: {error}")
+            self._shared.trace(self._trace_name, f"a statement fails: {error}")
 
     # --- The host of the roles ----------------------------------------------------------------------
 
     def new_store(self) -> RocksStore:
-        self._shared.trace(self._who, "begins a new cache")
+        self._shared.trace(self._trace_name, "begins a new cache")
         self._forget_images()
         return self._directory.new_store()
 
     async def sleep(self, duration_ms: int) -> None:
         now_ms, checks = self._shared.heap.now_ms, self._shared.cache_checks
         is_due = self.roles.role != ACTIVE and now_ms >= self.compare_ms
-        if is_due and checks.check_warm(self._who, self.roles.follower):
+        if is_due and checks.check_warm(self._trace_name, self.roles.follower):
             self.compare_ms = now_ms + COMPARE_MS
         await self._wait(duration_ms)
         if self.is_stopping:
@@ -214,18 +214,18 @@ class SimProcess:
     def start_node(self, store: ShippingStore, cluster: bytes) -> None:
         if store is not self._store:
             self._store, self._first_round = store, store.last_round
-        self._rely_on(store.last_round)
+        self._check_durable(store.last_round)
         self._check_written(Image(store.cache), is_due=True)
         tenure = self._tenure = object()
-        self._requested = self._image = None
+        self._requested_round = self._image = None
         delay_ms = self._random.randint(0, self._random.choice(STARTS_MS))
         self.after(delay_ms, partial(self._start_node, tenure, store, cluster))
 
     def _start_node(self, tenure: object, store: ShippingStore, cluster: bytes) -> None:
         shared = self._shared
         if tenure is self._tenure and not self.is_stopping:
-            shared.trace(self._who, "starts the node")
-            settings = engine_settings(shared.engine, cluster)
+            shared.trace(self._trace_name, "starts the node")
+            settings = adapt_engine_settings(shared.engine, cluster)
             self.node = ActiveNode(
                 heap=shared.heap,
                 clock=self._clock,
@@ -233,49 +233,49 @@ class SimProcess:
                 store=store,
                 settings=settings,
                 in_process=self.run,
-                requested=self._request,
+                requested=self._on_sync_requested,
             )
             self.node.start(self.roles.settings.address, shared.groups)
             shared.node_started(self.number)
 
-    def _request(self, round_number: int) -> None:
-        self._requested = round_number
+    def _on_sync_requested(self, round_number: int) -> None:
+        self._requested_round = round_number
         if self._awaits_request:
             self._awaits_request = False
             self.after(self._random.randint(0, 1), self._pause.resume)
 
-    async def wanted(self, timeout_ms: int) -> int | None:
+    async def wait_for_sync_request(self, timeout_ms: int) -> int | None:
         if self._image is not None:  # The roles have committed all the steps that they collected.
             self._check_written(self._image, is_due=self._shared.heap.now_ms >= self.compare_ms)
             self._image = None
         if self.is_stopping:
             raise Stopping
-        if self._requested is None:
+        if self._requested_round is None:
             self._awaits_request = True
             await self._wait(timeout_ms)
             self._awaits_request = False
         now_ms, ballast_bytes = self._shared.heap.now_ms, self._shared.ballast_bytes
         if self._store is not None and self.node is not None:
             if ballast_bytes and now_ms >= self._ballast_ms:
-                self._store.noted(BALLAST_AT, bytes([now_ms % 256]) * ballast_bytes)
+                self._store.write_note(BALLAST_AT, bytes([now_ms % 256]) * ballast_bytes)
                 self._ballast_ms = now_ms + BALLAST_MS
             if now_ms >= self._image_ms:
                 self._image, self._image_ms = Image(self._store.cache), now_ms + IMAGE_MS
-        requested, self._requested = self._requested, None
+        requested, self._requested_round = self._requested_round, None
         return requested
 
-    def synced(self, round_number: int) -> None:
-        self._rely_on(round_number)
+    def on_synced(self, round_number: int) -> None:
+        self._check_durable(round_number)
         if self.node is not None:
-            self.node.synced(round_number)
+            self.node.on_synced(round_number)
 
-    def requested(self) -> int | None:
-        return self._requested
+    def peek_sync_request(self) -> int | None:
+        return self._requested_round
 
-    def proven(self, round_number: int) -> None:
-        self._rely_on(self._first_round)  # No batch needs to be durable, but the journal must be whole.
+    def confirm_still_active(self, round_number: int) -> None:
+        self._check_durable(self._first_round)  # No batch needs to be durable, but the journal must be whole.
         if self.node is not None:
-            self.node.engine.proven(round_number)
+            self.node.engine.on_proven(round_number)
             self.node.wake(0)
 
     async def stop_node(self) -> None:
@@ -289,18 +289,18 @@ class SimProcess:
             node.alive = False
             self._shared.node_stopped(self.number)
 
-    def changed(self, event: str, is_problem: bool) -> None:
-        self._shared.trace(self._who, event)
+    def report_event(self, event: str, is_problem: bool) -> None:
+        self._shared.trace(self._trace_name, event)
         if self._role == ACTIVE != self.roles.role:
             # Compare at once, before later records overwrite what the deposed node left in its cache.
             self.compare_ms = 0
         self._role = self.roles.role
         if self.roles.lost_writes:
-            raise InvariantViolation(f"{self._who}: {self.roles.lost_writes}")
+            raise InvariantViolation(f"{self._trace_name}: {self.roles.lost_writes}")
 
-    def looked(self, seen: Record | None) -> None:
+    def on_reported(self, seen: Record | None) -> None:
         if seen is not None:
-            self._directory.note_seen(seen)
+            self._directory.save_seen_record(seen)
 
     # --- Checks -------------------------------------------------------------------------------------
 
@@ -308,15 +308,15 @@ class SimProcess:
         if self._store is not None:
             self._shared.cache_checks.forget(self._store.cache.store)
 
-    def _rely_on(self, round_number: int) -> None:
+    def _check_durable(self, round_number: int) -> None:
         batches = round_number - self._first_round
-        self._shared.journal_checks.relies_on(self._who, self._journal.commit, batches)
+        self._shared.journal_checks.check_durable(self._trace_name, self._journal.commit, batches)
 
     def _check_written(self, image: Image, *, is_due: bool) -> None:
         """Remembers ``image`` as the store at the last commit. If ``is_due``, also compares a newly built
         cache with it."""
         commit, checks = self._journal.commit, self._shared.cache_checks
         if commit is not None:
-            checks.written(commit.record, image)
+            checks.save_image(commit.record, image)
             if is_due and checks.check_cold(commit.record, image):
                 self.compare_ms = self._shared.heap.now_ms + COMPARE_MS

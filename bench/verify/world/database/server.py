@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from quorate.bench.verify.world.clock import Heap
 from quorate.shards.storage.database.journal import JournalError, JournalState, NoJournal, Record, Report
-from quorate.shards.storage.database.steps import RECORD_BYTES
+from quorate.shards.storage.database.steps import RECORD_OVERHEAD_BYTES
 
 SINCE_RECORDS: Final = 4000
 
@@ -27,7 +27,7 @@ class Row(NamedTuple):
     """The bytes of all records so far."""
 
 
-class _Stored(NamedTuple):
+class _StoredReport(NamedTuple):
     report: Report
     written_ms: int
     behind: int
@@ -44,9 +44,9 @@ class Server:
         self.timeline = 1
         self.replicated = 0
         """The sequence number of the newest record that the synchronous replica has."""
-        self.former: Final[list[list[Row]]] = []
+        self.old_histories: Final[list[list[Row]]] = []
         """The rows of each previous primary that had more records than its successor."""
-        self._reports: dict[bytes, _Stored] = {}
+        self._reports: dict[bytes, _StoredReport] = {}
 
     @property
     def head(self) -> Record:
@@ -65,23 +65,23 @@ class Server:
         it."""
         if not self.rows:
             record = first._replace(timeline=self.timeline)
-            self.rows.append(Row(record, self._heap.now_ms, 1, 1, len(first.body) + RECORD_BYTES))
+            self.rows.append(Row(record, self._heap.now_ms, 1, 1, len(first.body) + RECORD_OVERHEAD_BYTES))
             self.replicated = 1
 
-    def append(self, record: Record, former: bytes, timeline: int) -> None:
+    def append(self, record: Record, previous_writer: bytes, timeline: int) -> None:
         """Models the SQL function ``journal_append``, except for its wait for the replica."""
         newest = self._newest()
         if timeline != self.timeline:
             raise JournalError("the database has failed over")
         head = newest.record
-        if head.seq != record.seq - 1 or head.writer != former:
+        if head.seq != record.seq - 1 or head.writer != previous_writer:
             raise JournalError("the journal does not end with the record that this process expects")
-        first = max(newest.first, self._needed(record))
-        total = newest.total + len(record.body) + RECORD_BYTES
+        first = max(newest.first, self._oldest_needed_seq(record))
+        total = newest.total + len(record.body) + RECORD_OVERHEAD_BYTES
         began = record.seq if record.turns else newest.began
         self.rows.append(Row(record, self._heap.now_ms, first, began, total))
 
-    def _needed(self, record: Record) -> int:
+    def _oldest_needed_seq(self, record: Record) -> int:
         """Returns the sequence number at which the second-newest complete copy begins. Earlier records can be
         deleted, which takes PostgreSQL several appends."""
         return self.rows[record.base - 2].record.base if record.base > 1 else 0
@@ -98,9 +98,9 @@ class Server:
         newest, now_ms, rows = self._newest(), self._heap.now_ms, self.rows
         if report is not None:
             lag_ms = now_ms - rows[report.applied].written_ms if report.applied < len(rows) else 0
-            self._reports[report.id] = _Stored(report._replace(lag_ms=lag_ms), now_ms, len(rows))
-        for gone in forget:
-            self._reports.pop(gone, None)
+            self._reports[report.id] = _StoredReport(report._replace(lag_ms=lag_ms), now_ms, len(rows))
+        for report_id in forget:
+            self._reports.pop(report_id, None)
         size = newest.total - (rows[newest.first - 2].total if newest.first > 1 else 0)
         return JournalState(
             newest.record._replace(body=b"", turns=False),
@@ -109,7 +109,8 @@ class Server:
             is_copy=False,
             size=size,
             reports=[
-                one.report._replace(silent_ms=now_ms - one.written_ms) for one in self._reports.values()
+                stored.report._replace(silent_ms=now_ms - stored.written_ms)
+                for stored in self._reports.values()
             ],
         )
 
@@ -126,11 +127,11 @@ class Server:
         self.timeline += 1
         self.replicated = last
         if last < len(self.rows):
-            self.former.append(self.rows)
+            self.old_histories.append(self.rows)
             self.rows = self.rows[:last]
             self._reports = {key: one for key, one in self._reports.items() if one.behind < last}
 
-    def bring_back(self, rows: list[Row]) -> None:
+    def restore_primary(self, rows: list[Row]) -> None:
         """Makes the server that wrote the last of these rows the primary again, with exactly these rows."""
         self.rows, self.replicated, self.timeline = list(rows), len(rows), rows[-1].record.timeline
         self._reports.clear()

@@ -23,7 +23,7 @@ from quorate.ops.cli.exits import CONDITION, Failure, one_line
 from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, make_hold, run_holding
 from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier, Round
 from quorate.router.client.client import Client
 
@@ -75,7 +75,7 @@ def run(
             return await client.barrier(name, parties=parties).enter()
 
     return run_holding(
-        "round at", name, command, holding(ask), common, session_timeout=session_timeout, grace=grace
+        "round at", name, command, make_hold(ask), common, session_timeout=session_timeout, grace=grace
     )
 
 

@@ -93,7 +93,7 @@ def join(
 @commands.query
 async def members(group: Group, /, *, limit: Positive | None = None) -> Rows:
     """List the members of a group."""
-    return Rows(_COLUMNS, (_row(member) async for member in first(group.members(), limit)))
+    return Rows(_COLUMNS, (_member_row(member) async for member in first(group.members(), limit)))
 
 
 @commands.query
@@ -103,7 +103,7 @@ async def show(group: Group, id: KeyArgument, /) -> Answer | None:
     Exit code 3: there is no member with that id.
     """
     member = await group.member(id)
-    return None if member is None else Answer({"name": group.name, **_row(member)}, parts=True)
+    return None if member is None else Answer({"name": group.name, **_member_row(member)}, parts=True)
 
 
 @commands.change
@@ -122,7 +122,7 @@ async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer
     Exit code 3: there is no such member, or it left first. Exit code 4: the timeout expired.
     """
     reply = await group.send(id, value)
-    return None if reply is None else Answer(_reply(reply), shown(reply.value))
+    return None if reply is None else Answer(_reply_row(reply), shown(reply.value))
 
 
 @commands.wait
@@ -132,7 +132,7 @@ async def send_any(group: Group, value: ValueArgument, /) -> Answer:
     Exit code 4: the timeout expired.
     """
     reply = await group.send_any(value)
-    return Answer(_reply(reply), f"{shown(reply.id)}  {shown(reply.value)}")
+    return Answer(_reply_row(reply), f"{shown(reply.id)}  {shown(reply.value)}")
 
 
 @commands.wait
@@ -141,15 +141,15 @@ async def send_all(group: Group, value: ValueArgument, /) -> Rows:
 
     Exit code 4: the timeout expired.
     """
-    return Rows(("id", "reply"), [_reply(reply) for reply in await group.send_all(value)])
+    return Rows(("id", "reply"), [_reply_row(reply) for reply in await group.send_all(value)])
 
 
 declare_watch(commands)
 
 
-def _row(member: Member) -> Row:
+def _member_row(member: Member) -> Row:
     return {"id": member.id, "metadata": member.metadata, "session": member.session, "lost": member.is_lost}
 
 
-def _reply(reply: Reply) -> Row:
+def _reply_row(reply: Reply) -> Row:
     return {"id": reply.id, "reply": reply.value}

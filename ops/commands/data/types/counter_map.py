@@ -24,10 +24,10 @@ from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Whole
 from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Answer, Rows, answer_with
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.ops.commands.data.typed import PARTITION_OPTIONS, Commands, declare_contents
 from quorate.primitives.types.counter_map.handle import CounterMap
 
-commands: Final = Commands(CounterMap, opening=SPREAD)
+commands: Final = Commands(CounterMap, opening=PARTITION_OPTIONS)
 app: Final = commands.app
 
 
@@ -73,8 +73,8 @@ async def discard(numbers: CounterMap, key: KeyArgument, number: Positive = 1, /
     number
         The most to subtract.
     """
-    taken = await numbers.discard(key, number)
-    return Answer({"key": key, "discarded": taken}, str(taken), DONE if taken else NOT_FOUND)
+    subtracted = await numbers.discard(key, number)
+    return Answer({"key": key, "discarded": subtracted}, str(subtracted), DONE if subtracted else NOT_FOUND)
 
 
 @commands.change
@@ -102,8 +102,8 @@ async def items(numbers: CounterMap, /, *, limit: Positive | None = None, ascend
     ascending
         The lowest number first.
     """
-    found = (numbers.least_common if ascending else numbers.most_common)(limit)
-    return Rows(("key", "number"), ({"key": key, "number": number} async for key, number in found))
+    entries = (numbers.least_common if ascending else numbers.most_common)(limit)
+    return Rows(("key", "number"), ({"key": key, "number": number} async for key, number in entries))
 
 
 @commands.query

@@ -73,11 +73,11 @@ def run(
     grace
         Time from TERM to KILL if the leadership is lost.
     """
-    brought = socket.gethostname() if data is None else parse_value(data, as_text=text)
+    candidate_data = socket.gethostname() if data is None else parse_value(data, as_text=text)
 
     @asynccontextmanager
     async def hold(client: Client) -> AsyncIterator[int | None]:
-        async with client.election(name).campaign(brought) as term:
+        async with client.election(name).campaign(candidate_data) as term:
             yield term.term
 
     return run_holding(
@@ -98,10 +98,10 @@ async def leader(election: Election) -> Answer | None:
 
     Exit code 3: there is no leader.
     """
-    found = await election.leader()
-    if found is None or found.leader is None:
+    leadership = await election.leader()
+    if leadership is None or leadership.leader is None:
         return None
-    return Answer({"name": election.name, **_parts(found)}, parts=True)
+    return Answer({"name": election.name, **_leader_row(leadership)}, parts=True)
 
 
 @commands.follow
@@ -115,24 +115,24 @@ async def observe(
     count
         Stop after this many lines.
     """
-    live = Live(_line, ("term", "leader", "session", "candidate"))
-    return await follow(common, live, _told(election), count=count)
+    live = Live(_format_leader, ("term", "leader", "session", "candidate"))
+    return await follow(common, live, _leader_rows(election), count=count)
 
 
-async def _told(election: Election) -> AsyncGenerator[Row, None]:
+async def _leader_rows(election: Election) -> AsyncGenerator[Row, None]:
     async with aclosing(election.observe()) as changes:
-        async for found in changes:
-            yield _parts(found)
+        async for leadership in changes:
+            yield _leader_row(leadership)
 
 
-def _parts(found: Leadership) -> Row:
+def _leader_row(leadership: Leadership) -> Row:
     """Returns the leader as a row. All fields are null while there is no leader."""
-    if (leader := found.leader) is None:
+    if (leader := leadership.leader) is None:
         return dict.fromkeys(("term", "leader", "session", "candidate"))
-    return {"term": found.term, "leader": leader.data, "session": leader.session, "candidate": leader.id}
+    return {"term": leadership.term, "leader": leader.data, "session": leader.session, "candidate": leader.id}
 
 
-def _line(row: Row) -> str:
+def _format_leader(row: Row) -> str:
     if row["candidate"] is None:
         return "no leader"
     return printable(f"term {row['term']}: {show(row['leader'])}")

@@ -23,7 +23,7 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import FILLED, Condition, Flag, Positive, Revision, read_by
+from quorate.ops.cli.arguments import NON_EMPTY, Condition, Flag, Positive, Revision, read_by
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Live, Row, Rows, answer_with, met
@@ -38,36 +38,41 @@ commands: Final = Commands(Etcd, noun="key space", helps={"lease": "The lease's 
 app: Final = commands.app
 
 _COLUMNS: Final = ("key", "value", "mod_revision")
-_EVENT: Final = ("kind", "key", "value", "revision")
+_EVENT_COLUMNS: Final = ("kind", "key", "value", "revision")
 
 
-def _text(data: bytes) -> str:
+def _decode_for_display(data: bytes) -> str:
     """Decodes bytes as UTF-8 for display. Invalid bytes become backslash escapes."""
     return data.decode(errors="backslashreplace")
 
 
-def _parts(entry: EtcdEntry) -> Row:
-    lease = _lease_id(entry.lease) if entry.lease else None
-    return {**entry._asdict(), "key": _text(entry.key), "value": _text(entry.value), "lease": lease}
+def _entry_row(entry: EtcdEntry) -> Row:
+    lease = _format_lease_id(entry.lease) if entry.lease else None
+    return {
+        **entry._asdict(),
+        "key": _decode_for_display(entry.key),
+        "value": _decode_for_display(entry.value),
+        "lease": lease,
+    }
 
 
-_LEASE: Final = re.compile(r"-?[0-9a-fA-F]{1,16}")
+_LEASE_ID_PATTERN: Final = re.compile(r"-?[0-9a-fA-F]{1,16}")
 
 
-def _lease_id(lease: int) -> str:
+def _format_lease_id(lease: int) -> str:
     """The id of a lease in hexadecimal, as ``etcdctl`` prints it."""
     return f"{lease:016x}"
 
 
-def _read_lease(text: str) -> int:
-    """Parses a hexadecimal lease id, as :func:`_lease_id` writes it. Raises ValueError."""
-    lease = 0 if _LEASE.fullmatch(text) is None else int(text, 16)
+def _parse_lease_id(text: str) -> int:
+    """Parses a hexadecimal lease id, as :func:`_format_lease_id` writes it. Raises ValueError."""
+    lease = 0 if _LEASE_ID_PATTERN.fullmatch(text) is None else int(text, 16)
     if not lease or not INT_MIN <= lease <= INT_MAX:
         raise ValueError(f"{text!r} is no id of a lease: expected up to 16 hexadecimal digits")
     return lease
 
 
-Lease = Annotated[int, read_by(_read_lease, "ID")]
+Lease = Annotated[int, read_by(_parse_lease_id, "ID")]
 
 
 # --- Entries ----------------------------------------------------------------------------------------------
@@ -125,15 +130,15 @@ async def get(
         With --prefix: print at most this many.
     """
     if prefix:
-        found = entries.range(prefix=key, revision=revision, limit=limit)
-        return Rows(_COLUMNS, (_parts(entry) async for entry in found))
+        matches = entries.range(prefix=key, revision=revision, limit=limit)
+        return Rows(_COLUMNS, (_entry_row(entry) async for entry in matches))
     entry = await entries.entry(key, revision=revision)
-    return None if entry is None else Answer(_parts(entry), _text(entry.value))
+    return None if entry is None else Answer(_entry_row(entry), _decode_for_display(entry.value))
 
 
 @commands.query
 async def size(
-    entries: Etcd, /, *, prefix: Annotated[str, FILLED] | None = None, revision: Revision | None = None
+    entries: Etcd, /, *, prefix: Annotated[str, NON_EMPTY] | None = None, revision: Revision | None = None
 ) -> Answer:
     """Print the number of entries."""
     return answer_with(name=entries.name, size=await entries.size(prefix=prefix, revision=revision))
@@ -183,18 +188,23 @@ async def watch(
     count
         Stop after this many lines.
     """
-    one, first = (None, key) if prefix else (key, None)
-    async with entries.watch(one, prefix=first, revision=revision) as events:
-        return await follow(common, Live(_line, _EVENT), _told(events), count=count)
+    exact_key, key_prefix = (None, key) if prefix else (key, None)
+    async with entries.watch(exact_key, prefix=key_prefix, revision=revision) as events:
+        return await follow(common, Live(_format_event, _EVENT_COLUMNS), _event_rows(events), count=count)
 
 
-async def _told(events: Watch) -> AsyncGenerator[Row, None]:
+async def _event_rows(events: Watch) -> AsyncGenerator[Row, None]:
     async for event in events:
-        value = None if event.value is None else _text(event.value.value)
-        yield {"kind": event.kind, "key": _text(event.key), "value": value, "revision": event.revision}
+        value = None if event.value is None else _decode_for_display(event.value.value)
+        yield {
+            "kind": event.kind,
+            "key": _decode_for_display(event.key),
+            "value": value,
+            "revision": event.revision,
+        }
 
 
-def _line(row: Row) -> str:
+def _format_event(row: Row) -> str:
     parts = [f"{row['kind']:7}", row["key"], *([] if row["value"] is None else [row["value"]])]
     return printable("  ".join(parts))
 
@@ -215,8 +225,8 @@ async def grant(entries: Etcd, ttl: Positive, /, *, lease: Lease | None = None) 
     lease
         The id; without it, the cluster chooses one.
     """
-    made = _lease_id(await entries.grant(ttl, lease=lease or 0))
-    return Answer({"lease": made, "ttl": ttl}, made)
+    lease_id = _format_lease_id(await entries.grant(ttl, lease=lease or 0))
+    return Answer({"lease": lease_id, "ttl": ttl}, lease_id)
 
 
 @commands.change
@@ -225,7 +235,9 @@ async def renew(entries: Etcd, lease: Lease, /) -> Answer:
 
     Exit code 3: the lease has ended.
     """
-    return met({"lease": _lease_id(lease)}, await entries.renew(lease), as_="renewed", otherwise=NOT_FOUND)
+    return met(
+        {"lease": _format_lease_id(lease)}, await entries.renew(lease), as_="renewed", otherwise=NOT_FOUND
+    )
 
 
 @commands.change
@@ -234,7 +246,9 @@ async def revoke(entries: Etcd, lease: Lease, /) -> Answer:
 
     Exit code 3: the lease has ended.
     """
-    return met({"lease": _lease_id(lease)}, await entries.revoke(lease), as_="revoked", otherwise=NOT_FOUND)
+    return met(
+        {"lease": _format_lease_id(lease)}, await entries.revoke(lease), as_="revoked", otherwise=NOT_FOUND
+    )
 
 
 @commands.query
@@ -246,7 +260,7 @@ async def leases(entries: Etcd) -> Rows:
             info = await entries.lease(lease)
             if info is not None:
                 keys = len(await entries.lease_keys(lease))
-                yield {"lease": _lease_id(lease), "ttl": info.ttl, "left": info.left, "entries": keys}
+                yield {"lease": _format_lease_id(lease), "ttl": info.ttl, "left": info.left, "entries": keys}
 
     return Rows(("lease", "ttl", "left", "entries"), rows())
 
@@ -261,5 +275,5 @@ declare_compact(commands)
 async def history(entries: Etcd) -> Answer:
     """Print the oldest and the latest revision that can be read. An oldest revision of 0 means that all can
     be read."""
-    found = await entries.history()
-    return Answer({"oldest": found.oldest, "latest": found.latest}, parts=True)
+    bounds = await entries.history()
+    return Answer({"oldest": bounds.oldest, "latest": bounds.latest}, parts=True)

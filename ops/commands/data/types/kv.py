@@ -43,7 +43,7 @@ app: Final = commands.app
 _COLUMNS: Final = ("key", "value", "revision")
 
 
-def _parts(key: Any, entry: KvEntry) -> Row:
+def _entry_row(key: Any, entry: KvEntry) -> Row:
     return {
         "key": key,
         "value": entry.value,
@@ -91,7 +91,7 @@ async def get(entries: Kv, key: KeyArgument, /, *, revision: Revision | None = N
     -w json also prints its revisions and its lease. Exit code 3: the key does not exist.
     """
     entry = await entries.entry(key, revision=revision)
-    return None if entry is None else Answer(_parts(key, entry), show(entry.value))
+    return None if entry is None else Answer(_entry_row(key, entry), show(entry.value))
 
 
 @commands.query
@@ -113,14 +113,18 @@ async def items(
     revision
         Read the entries at this revision.
     """
-    pages = entries.pages(start, end, prefix=_prefix(prefix), revision=revision, limit=limit, reverse=reverse)
-    return Rows(_COLUMNS, rows_of(pages, lambda item: _parts(*item)))
+    pages = entries.pages(
+        start, end, prefix=_check_prefix(prefix), revision=revision, limit=limit, reverse=reverse
+    )
+    return Rows(_COLUMNS, rows_of(pages, lambda item: _entry_row(*item)))
 
 
 @commands.query
 async def size(entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None) -> Answer:
     """Print the number of entries."""
-    return answer_with(name=entries.name, size=await entries.size(prefix=_prefix(prefix), revision=revision))
+    return answer_with(
+        name=entries.name, size=await entries.size(prefix=_check_prefix(prefix), revision=revision)
+    )
 
 
 @commands.change
@@ -132,8 +136,8 @@ async def remove(
     Exit code 3: the key does not exist. 4: its revision differs from --if-revision.
     """
     removed = await entries.remove(key, revision=if_revision)
-    there = not removed and if_revision is not None and await entries.contains(key)
-    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if there else NOT_FOUND)
+    still_exists = not removed and if_revision is not None and await entries.contains(key)
+    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if still_exists else NOT_FOUND)
 
 
 @commands.change
@@ -150,7 +154,7 @@ async def remove_range(
     Exit code 3: no entry matched.
     """
     check_removal(start, end, prefix)
-    removed = await entries.remove_range(start, end, prefix=_prefix(prefix))
+    removed = await entries.remove_range(start, end, prefix=_check_prefix(prefix))
     return Answer({"name": entries.name, "removed": removed}, code=DONE if removed else NOT_FOUND)
 
 
@@ -161,7 +165,7 @@ async def clear(entries: Kv) -> Answer:
     return Answer({"name": entries.name, "cleared": True})
 
 
-def _prefix(prefix: Any) -> str | bytes | None:
+def _check_prefix(prefix: Any) -> str | bytes | None:
     if type(prefix) is int:
         raise UsageError("--prefix does not work with integers; use --start and --end")
     return None if prefix is None else prefix
@@ -173,7 +177,7 @@ declare_watch(commands, keyed=True)
 # --- Transactions -----------------------------------------------------------------------------------------
 
 _RELATIONS: Final = ("=", "!=", "<", ">")
-_FORMS: Final = (
+_SYNTAX_HINT: Final = (
     "expected 'if KEY exists', 'if KEY missing', 'if KEY value = VALUE', 'if KEY revision = N',"
     " 'put KEY VALUE', 'get KEY', 'remove KEY' or 'else'"
 )
@@ -203,34 +207,34 @@ async def transact(entries: Kv, /, *steps: str) -> Answer:
         if step == "else" and branch == 0:
             branch = 1
         elif step.startswith("if ") and branch == 0:
-            checks.append(_check(step))
+            checks.append(_parse_check(step))
         else:
-            branches[branch].append(_step(step))
+            branches[branch].append(_parse_step(step))
     result = await entries.transact(checks, *branches)
-    read: list[Row] = []
-    for done, found in zip(branches[0 if result.held else 1], result.results, strict=True):
-        if isinstance(found, KvEntry) and isinstance(done, Get):
-            read.append(_parts(done.key, found))
-        elif isinstance(found, KvPage):
-            read += [_parts(key, entry) for key, entry in found.items]
-    record = {"held": result.held, "revision": result.revision, "read": read}
-    return answer_in_columns(record, ("key", "value"), read, DONE if result.held else CONDITION)
+    read_rows: list[Row] = []
+    for executed_step, step_result in zip(branches[0 if result.held else 1], result.results, strict=True):
+        if isinstance(step_result, KvEntry) and isinstance(executed_step, Get):
+            read_rows.append(_entry_row(executed_step.key, step_result))
+        elif isinstance(step_result, KvPage):
+            read_rows += [_entry_row(key, entry) for key, entry in step_result.items]
+    record = {"held": result.held, "revision": result.revision, "read": read_rows}
+    return answer_in_columns(record, ("key", "value"), read_rows, DONE if result.held else CONDITION)
 
 
-def _check(step: str) -> Check:
+def _parse_check(step: str) -> Check:
     match step.split(maxsplit=4):
-        case [_, key, "exists" | "missing" as there]:
-            return Check(key, exists=there == "exists")
+        case [_, key, "exists" | "missing" as presence]:
+            return Check(key, exists=presence == "exists")
         case [_, key, "value", "=" | "!=" as relation, value]:
             return Check(key, value=parse_value(value), relation=relation)
-        case [_, key, "revision" | "created" | "changes" | "lease" as what, relation, number] if (
+        case [_, key, "revision" | "created" | "changes" | "lease" as field, relation, number] if (
             relation in _RELATIONS
         ):
-            return Check(key, relation=relation, **{what: parse_whole(number)})  # type: ignore[arg-type]  # checked
-    raise UsageError(f"{step!r} is no check: {_FORMS}")
+            return Check(key, relation=relation, **{field: parse_whole(number)})  # type: ignore[arg-type]  # checked
+    raise UsageError(f"{step!r} is no check: {_SYNTAX_HINT}")
 
 
-def _step(step: str) -> AnyStep:
+def _parse_step(step: str) -> AnyStep:
     match step.split(maxsplit=2):
         case ["put", key, value]:
             return Put(key, parse_value(value))
@@ -238,7 +242,7 @@ def _step(step: str) -> AnyStep:
             return Remove(prefix=key[:-1]) if key.endswith("*") else Remove(key)
         case ["get", key]:
             return Get(prefix=key[:-1]) if key.endswith("*") else Get(key)
-    raise UsageError(f"{step!r} is no step: {_FORMS}")
+    raise UsageError(f"{step!r} is no step: {_SYNTAX_HINT}")
 
 
 # --- Leases -----------------------------------------------------------------------------------------------
@@ -308,8 +312,8 @@ declare_compact(commands)
 @commands.query
 async def history(entries: Kv) -> Answer:
     """Print the oldest and the latest revision that can be read, and for how many seconds they are kept."""
-    found = await entries.history()
-    return Answer({"oldest": found.oldest, "latest": found.latest, "seconds": found.seconds}, parts=True)
+    bounds = await entries.history()
+    return Answer({"oldest": bounds.oldest, "latest": bounds.latest, "seconds": bounds.seconds}, parts=True)
 
 
 @commands.create

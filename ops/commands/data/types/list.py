@@ -126,8 +126,8 @@ async def index(elements: List, value: ValueArgument, /) -> Answer | None:
     value
         JSON if it parses as JSON, else text.
     """
-    at = await elements.index(value)
-    return None if at is None else answer_with(name=elements.name, index=at)
+    position = await elements.index(value)
+    return None if position is None else answer_with(name=elements.name, index=position)
 
 
 @commands.query

@@ -73,7 +73,7 @@ from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, make_hold, run_holding
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.lock.handle import Lock
 from quorate.primitives.wire.together import check_full_name
@@ -139,7 +139,7 @@ def run(
         "locks" if also else "lock",
         ", ".join(names),
         command,
-        holding(ask),
+        make_hold(ask),
         common,
         session_timeout=session_timeout,
         grace=grace,

@@ -29,7 +29,7 @@ from quorate.ops.cli.exits import notice
 from quorate.ops.cli.output import Answer, Live, LiveWriter, Row, Rows, first
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show
-from quorate.ops.commands.data.following import declare_watch, until_ended
+from quorate.ops.commands.data.following import consume_rows, declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.log.handle import EntriesMissed, Log
 
@@ -104,10 +104,13 @@ async def trim(log: Log, before: Revision, /) -> Answer:
 @commands.query
 async def consumers(log: Log) -> Rows:
     """List the consumers, each with the index of the next entry that it will read."""
-    return Rows(("consumer", "next"), ({"consumer": name, "next": at} async for name, at in log.consumers()))
+    return Rows(
+        ("consumer", "next"),
+        ({"consumer": name, "next": next_index} async for name, next_index in log.consumers()),
+    )
 
 
-_SAVE_S: Final = 1.0
+_SAVE_TIMEOUT_S: Final = 1.0
 """On exit, ``consume`` waits at most this long for the consumer's position to be saved."""
 
 
@@ -127,23 +130,23 @@ async def consume(
     count
         Stop after this many entries.
     """
-    done = 0
+    next_index = 0
 
     async def take(row: Row) -> None:
-        nonlocal done
+        nonlocal next_index
         await writer.write(row)
-        done = row["index"] + 1
+        next_index = row["index"] + 1
 
-    with LiveWriter(common.write, Live(_line, ("index", "value"))) as writer:
+    with LiveWriter(common.write, Live(_format_entry, ("index", "value"))) as writer:
         try:
-            return await until_ended(common, _consumed(log, consumer), take, count=count)
+            return await consume_rows(common, _consume_rows(log, consumer), take, count=count)
         finally:
-            if done:
-                with trio.move_on_after(_SAVE_S, shield=True):
-                    await log.save(consumer, done)
+            if next_index:
+                with trio.move_on_after(_SAVE_TIMEOUT_S, shield=True):
+                    await log.save(consumer, next_index)
 
 
-async def _consumed(log: Log, consumer: str) -> AsyncGenerator[Row, None]:
+async def _consume_rows(log: Log, consumer: str) -> AsyncGenerator[Row, None]:
     while True:
         try:
             async for entry in log.consume(consumer):
@@ -152,7 +155,7 @@ async def _consumed(log: Log, consumer: str) -> AsyncGenerator[Row, None]:
             notice(str(missed))
 
 
-def _line(row: Row) -> str:
+def _format_entry(row: Row) -> str:
     return printable(f"{row['index']}  {show(row['value'])}")
 
 

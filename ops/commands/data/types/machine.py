@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import trio
 
 from quorate.ops.cli.arguments import Flag, PrimitiveName, ValueArgument, Whole
-from quorate.ops.cli.common import NAMING, Naming, connected, reach, reading
+from quorate.ops.cli.common import NAMING, Naming, connect_to_read, connected, reach
 from quorate.ops.cli.exits import DONE, FAILED, NOT_FOUND, UNKNOWN, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import Answer, Column, Row, Rows, answer_with, write_rows
 from quorate.ops.cli.program import Parameter
@@ -23,7 +23,7 @@ from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
 from quorate.primitives.errors import CommandRefused, ConfigMismatch, QuorateError, UpgradeNeeded
 from quorate.primitives.types.machine.handle import Machine
-from quorate.primitives.wire.together import SEPARATOR, shown_name
+from quorate.primitives.wire.together import SEPARATOR, format_name
 
 _KIND: Final = Option(
     "kind", str | None, None, "The machine's class, if this command creates it, or CLASS:VERSION."
@@ -88,44 +88,46 @@ async def upgrade(
     """
     if all == (name is not None):
         raise UsageError("give either a state machine's NAME or --all")
-    title, _, version = kind.partition(":")
-    if not title or not version.isdecimal():
+    class_name, _, version = kind.partition(":")
+    if not class_name or not version.isdecimal():
         raise UsageError(f"--kind is CLASS:VERSION, such as Seats:2, not {kind!r}")
-    names = await _all_names(common) if name is None else [common.full_name(name)]
+    names = await _list_machine_names(common) if name is None else [common.full_name(name)]
     rows: list[Row] = []
     code = DONE
     async with connected(common, tells=False) as client:
         await reach(client, common)
-        for one in names:
+        for machine_name in names:
             try:
                 with usage_errors(), trio.fail_after(common.limit_s):
-                    machine = client.machine(one, kind=kind)
+                    machine = client.machine(machine_name, kind=kind)
                     if await machine.exists():
-                        rows.append({"name": one, "version": await machine.upgrade()})
+                        rows.append({"name": machine_name, "version": await machine.upgrade()})
             except trio.TooSlowError:
-                text = f"{shown_name(one)} gave no answer within {common.limit_s:g} s: repeat the command"
+                text = f"{format_name(machine_name)} gave no answer within {common.limit_s:g} s: repeat the command"
                 raise Failure(text, UNKNOWN) from None
             except QuorateError as error:
                 if not all or isinstance(error, UpgradeNeeded):
                     raise
                 # ConfigMismatch means another class, so skip it silently.
                 if not isinstance(error, ConfigMismatch):
-                    notice(f"{shown_name(one)}: {one_line(error)}")
+                    notice(f"{format_name(machine_name)}: {one_line(error)}")
                     code = FAILED
     if not rows and code == DONE:
-        wanted = f"of the class {title}" if name is None else repr(name)
-        raise Failure(f"there is no state machine {wanted} in this namespace", NOT_FOUND)
-    shown = Column("name", lambda one: shown_name(one) if SEPARATOR in one else one)
-    write_rows(common.write, (shown, "version"), rows)
+        description = f"of the class {class_name}" if name is None else repr(name)
+        raise Failure(f"there is no state machine {description} in this namespace", NOT_FOUND)
+    name_column = Column(
+        "name", lambda full_name: format_name(full_name) if SEPARATOR in full_name else full_name
+    )
+    write_rows(common.write, (name_column, "version"), rows)
     return code
 
 
-async def _all_names(common: Naming) -> list[str]:
-    async with reading(common) as client:
+async def _list_machine_names(common: Naming) -> list[str]:
+    async with connect_to_read(common) as client:
         return [one.name async for one in client.primitives(type=Machine.NAME, together=common.together)]
 
 
-def _time(unix_ms: int) -> str:
+def _format_time(unix_ms: int) -> str:
     return datetime.fromtimestamp(unix_ms // 1000, UTC).isoformat()
 
 
@@ -137,7 +139,7 @@ async def failed(machine: Machine, /) -> Rows | None:
     """
     if not await machine.exists():
         return None
-    columns = ("id", Column("unix_ms", _time, "time"), "method", Column("arguments", show))
+    columns = ("id", Column("unix_ms", _format_time, "time"), "method", Column("arguments", show))
     return Rows(columns, [asdict(one) async for one in machine.failed()])
 
 
@@ -185,11 +187,11 @@ async def _handle_failed(
         raise UsageError("give either IDs from `quorate machine failed`, or --all")
     if not await machine.exists():
         return None
-    done, code = 0, DONE
+    handled, code = 0, DONE
     for id in ids or [one.id async for one in machine.failed()]:
         try:
             if await action(id):
-                done += 1
+                handled += 1
             elif not all:  # With --all, an earlier retry may have cancelled it.
                 notice(f"there is no failed call {id}")
                 code = code or NOT_FOUND
@@ -199,7 +201,7 @@ async def _handle_failed(
                 raise
             notice(f"call {id} is kept: {one_line(error)}")
             code = FAILED
-    return Answer({"name": machine.name, field: done}, str(done), code)
+    return Answer({"name": machine.name, field: handled}, str(handled), code)
 
 
 declare_watch(commands, keyed=True, listed=False)

@@ -74,10 +74,10 @@ from quorate.ops.cli.exits import CONDITION, NOT_FOUND
 from quorate.ops.cli.output import Answer, Row, Rows, answer_with, first, met
 from quorate.ops.cli.values import parse_seconds, show, show_seconds
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.ops.commands.data.typed import PARTITION_OPTIONS, Commands, declare_contents
 from quorate.primitives.types.map.handle import Entry, Map
 
-commands: Final = Commands(Map, opening=SPREAD)
+commands: Final = Commands(Map, opening=PARTITION_OPTIONS)
 app: Final = commands.app
 
 
@@ -120,7 +120,7 @@ async def put(
         old = await entries.get_and_put(key, value, ttl=ttl, keep_lifetime=keep_lifetime)
         if old is None:
             return Answer({"key": key, "previous": None})
-        return Answer({"key": key, "previous": _parts(old)}, show(old.value))
+        return Answer({"key": key, "previous": _entry_fields(old)}, show(old.value))
     return answer_with(key=key, revision=await entries.put(key, value, ttl=ttl, keep_lifetime=keep_lifetime))
 
 
@@ -131,7 +131,7 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
     -w json also prints its revisions and when it expires. Exit code 3: the key does not exist.
     """
     entry = await entries.entry(key)
-    return None if entry is None else Answer({"key": key, **_parts(entry)}, show(entry.value))
+    return None if entry is None else Answer({"key": key, **_entry_fields(entry)}, show(entry.value))
 
 
 @commands.check
@@ -167,8 +167,8 @@ async def remove(
     else:
         removed = await entries.remove(key, value=if_value)
     conditional = if_revision is not None or if_value is not ABSENT
-    there = not removed and conditional and await entries.contains(key)
-    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if there else NOT_FOUND)
+    still_exists = not removed and conditional and await entries.contains(key)
+    return met({"key": key}, removed, as_="removed", otherwise=CONDITION if still_exists else NOT_FOUND)
 
 
 @commands.change
@@ -187,12 +187,12 @@ async def ttl(entries: Map, key: KeyArgument, /) -> Answer | None:
 
     Exit code 3: the key does not exist.
     """
-    left = await entries.ttl(key)
-    if left is None:
+    remaining_s = await entries.ttl(key)
+    if remaining_s is None:
         return None
-    if left == math.inf:
+    if remaining_s == math.inf:
         return Answer({"key": key, "ttl": None}, "never")
-    return Answer({"key": key, "ttl": left}, show_seconds(left))
+    return Answer({"key": key, "ttl": remaining_s}, show_seconds(remaining_s))
 
 
 def _parse_ttl(text: str) -> float | None:
@@ -276,7 +276,7 @@ declare_contents(commands, "entries")
 declare_watch(commands, keyed=True)
 
 
-def _parts(entry: Entry) -> Row:
+def _entry_fields(entry: Entry) -> Row:
     return {
         "value": entry.value,
         "revision": entry.revision,

@@ -29,10 +29,10 @@ from quorate.ops.cli.arguments import KeyArgument, Positive, ValueArgument
 from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.ops.commands.data.typed import PARTITION_OPTIONS, Commands, declare_contents
 from quorate.primitives.types.multimap.handle import Multimap
 
-commands: Final = Commands(Multimap, opening=SPREAD, helps={"more": "More values."})
+commands: Final = Commands(Multimap, opening=PARTITION_OPTIONS, helps={"more": "More values."})
 app: Final = commands.app
 
 

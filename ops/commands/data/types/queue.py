@@ -68,7 +68,7 @@ async def poll(queue: Queue) -> Answer | None:
 
     Exit code 3: the queue is empty.
     """
-    return _element(queue, await queue.poll(ABSENT))
+    return _element_answer(queue, await queue.poll(ABSENT))
 
 
 @commands.wait
@@ -77,7 +77,7 @@ async def take(queue: Queue) -> Answer | None:
 
     Without --timeout, it waits indefinitely. Exit code 4: the timeout expired.
     """
-    return _element(queue, await queue.take())
+    return _element_answer(queue, await queue.take())
 
 
 @commands.change
@@ -99,7 +99,7 @@ async def peek(queue: Queue) -> Answer | None:
 
     Exit code 3: the queue is empty.
     """
-    return _element(queue, await queue.peek(ABSENT))
+    return _element_answer(queue, await queue.peek(ABSENT))
 
 
 @commands.query
@@ -112,5 +112,5 @@ declare_contents(commands, "elements")
 declare_watch(commands)
 
 
-def _element(queue: Queue, value: Any) -> Answer | None:
+def _element_answer(queue: Queue, value: Any) -> Answer | None:
     return None if value is ABSENT else answer_with(name=queue.name, value=value)

@@ -21,7 +21,7 @@ from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Rows, first
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Hold, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Hold, make_hold, run_holding
 from quorate.primitives.types.read_write_lock.handle import ReadGrant, ReadWriteLock
 from quorate.router.client.client import Client
 
@@ -55,7 +55,7 @@ def read(
     no_wait
         Give up at once if another session writes or waits.
     """
-    hold = _hold(name, writes=False, no_wait=no_wait)
+    hold = _make_hold(name, writes=False, no_wait=no_wait)
     return run_holding("lock", name, command, hold, common, session_timeout=session_timeout, grace=grace)
 
 
@@ -80,24 +80,24 @@ def write(
     no_wait
         Give up at once if another session holds the lock.
     """
-    hold = _hold(name, writes=True, no_wait=no_wait)
+    hold = _make_hold(name, writes=True, no_wait=no_wait)
     return run_holding("lock", name, command, hold, common, session_timeout=session_timeout, grace=grace)
 
 
-def _hold(name: str, *, writes: bool, no_wait: bool) -> Hold:
+def _make_hold(name: str, *, writes: bool, no_wait: bool) -> Hold:
     async def ask(client: Client) -> ReadGrant | None:
         lock = client.read_write_lock(name)
         side = lock.write() if writes else lock.read()
         return await (side.try_acquire() if no_wait else side.acquire())
 
-    return holding(ask)
+    return make_hold(ask)
 
 
 @commands.query
 async def holders(lock: ReadWriteLock, /, *, limit: Positive | None = None) -> Rows:
     """List the holders of a lock: session, fencing token, and whether they write."""
     rows = (
-        {"session": one.session, "token": one.token, "writes": one.writes}
-        async for one in first(lock.holders(), limit)
+        {"session": holder.session, "token": holder.token, "writes": holder.writes}
+        async for holder in first(lock.holders(), limit)
     )
     return Rows(("session", "token", "writes"), rows)

@@ -20,7 +20,7 @@ from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Answer, Rows, first
 from quorate.ops.commands.data.typed import Commands, usage_errors
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, make_hold, run_holding
 from quorate.primitives.types.semaphore.handle import Permit, Semaphore
 from quorate.router.client.client import Client
 
@@ -72,7 +72,7 @@ def run(
             return await (semaphore.try_acquire(count) if no_wait else semaphore.acquire(count))
 
     return run_holding(
-        "permit of", name, command, holding(ask), common, session_timeout=session_timeout, grace=grace
+        "permit of", name, command, make_hold(ask), common, session_timeout=session_timeout, grace=grace
     )
 
 
@@ -93,8 +93,8 @@ async def configure(semaphore: Semaphore, /, *, permits: Positive) -> Answer:
 @commands.query
 async def show(semaphore: Semaphore) -> Answer:
     """Print the numbers of total permits, free permits and waiting calls."""
-    found = await semaphore.counts()
-    record = {"permits": found.limit, "available": found.available, "waiting": found.waiting}
+    counts = await semaphore.counts()
+    record = {"permits": counts.limit, "available": counts.available, "waiting": counts.waiting}
     return Answer({"name": semaphore.name, **record}, parts=True)
 
 
@@ -102,8 +102,8 @@ async def show(semaphore: Semaphore) -> Answer:
 async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> Rows:
     """List the holders: session, fencing token and number of permits."""
     rows = (
-        {"session": one.session, "token": one.token, "permits": one.count}
-        async for one in first(semaphore.holders(), limit)
+        {"session": holder.session, "token": holder.token, "permits": holder.count}
+        async for holder in first(semaphore.holders(), limit)
     )
     return Rows(("session", "token", "permits"), rows)
 

@@ -28,10 +28,10 @@ from quorate.ops.cli.arguments import ElementArgument, Positive, Seconds
 from quorate.ops.cli.exits import DONE, NOT_FOUND
 from quorate.ops.cli.output import Answer, Rows, answer_with, first, met
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.ops.commands.data.typed import PARTITION_OPTIONS, Commands, declare_contents
 from quorate.primitives.types.set.handle import Set
 
-commands: Final = Commands(Set, opening=SPREAD)
+commands: Final = Commands(Set, opening=PARTITION_OPTIONS)
 app: Final = commands.app
 
 
@@ -77,8 +77,8 @@ async def contains(elements: Set, element: ElementArgument, /) -> Answer:
     element
         Text, unless --key-as gives another type.
     """
-    there = await elements.contains(element)
-    return met({"name": elements.name}, there, as_="contains", otherwise=NOT_FOUND)
+    is_member = await elements.contains(element)
+    return met({"name": elements.name}, is_member, as_="contains", otherwise=NOT_FOUND)
 
 
 @commands.query

@@ -26,7 +26,7 @@ from typing import Any, Final
 from quorate.ops.cli.arguments import KeyArgument, Seconds, ValueArgument
 from quorate.ops.cli.output import Answer, Row, answer_with
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.sorting import TOGETHER, declare_order
+from quorate.ops.commands.data.sorting import SORTED_CREATE_OPTIONS, declare_sorted_commands
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.ops.commands.data.types.map import (
     add_once,
@@ -42,11 +42,11 @@ from quorate.ops.commands.data.types.map import (
 )
 from quorate.primitives.types.sorted_map.handle import SortedMap
 
-commands: Final = Commands(SortedMap, opening=TOGETHER)
+commands: Final = Commands(SortedMap, opening=SORTED_CREATE_OPTIONS)
 app: Final = commands.app
 
 
-def _shown(item: tuple[Any, Any]) -> Row:
+def _entry_row(item: tuple[Any, Any]) -> Row:
     return {"key": item[0], "value": item[1]}
 
 
@@ -78,6 +78,6 @@ async def append(
     return answer_with(key=key)
 
 
-declare_order(commands, "entries", _shown)
+declare_sorted_commands(commands, "entries", _entry_row)
 declare_contents(commands, "entries")
 declare_watch(commands, keyed=True)

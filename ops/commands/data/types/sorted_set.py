@@ -18,16 +18,16 @@ from typing import Any, Final
 from quorate.ops.cli.arguments import KeyArgument, Seconds
 from quorate.ops.cli.output import Answer, Row, answer_with
 from quorate.ops.commands.data.following import declare_watch
-from quorate.ops.commands.data.sorting import TOGETHER, declare_order
+from quorate.ops.commands.data.sorting import SORTED_CREATE_OPTIONS, declare_sorted_commands
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.ops.commands.data.types.set import add, contains, remove
 from quorate.primitives.types.sorted_set.handle import SortedSet
 
-commands: Final = Commands(SortedSet, opening=TOGETHER)
+commands: Final = Commands(SortedSet, opening=SORTED_CREATE_OPTIONS)
 app: Final = commands.app
 
 
-def _shown(element: Any) -> Row:
+def _element_row(element: Any) -> Row:
     return {"element": element}
 
 
@@ -49,6 +49,6 @@ async def append(elements: SortedSet, prefix: KeyArgument, /, *, ttl: Seconds | 
     return answer_with(element=element)
 
 
-declare_order(commands, "elements", _shown)
+declare_sorted_commands(commands, "elements", _element_row)
 declare_contents(commands, "elements")
 declare_watch(commands, keyed=True)

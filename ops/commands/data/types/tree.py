@@ -60,8 +60,10 @@ async def create(
     sequential
         Append an increasing sequence number to the path.
     """
-    made = await tree.create(path, value, recursive=recursive, sequential=sequential)
-    return Answer({"path": path, "created": made}, made, code=CONDITION if made is None else 0)
+    created_path = await tree.create(path, value, recursive=recursive, sequential=sequential)
+    return Answer(
+        {"path": path, "created": created_path}, created_path, code=CONDITION if created_path is None else 0
+    )
 
 
 @commands.query
@@ -96,8 +98,10 @@ async def set_(
         Only if the node's value has this revision.
     """
     revision = await tree.set(path, value, revision=if_revision)
-    shown = None if revision is None else str(revision)
-    return Answer({"path": path, "revision": revision}, shown, code=CONDITION if revision is None else 0)
+    revision_text = None if revision is None else str(revision)
+    return Answer(
+        {"path": path, "revision": revision}, revision_text, code=CONDITION if revision is None else 0
+    )
 
 
 @commands.create
@@ -123,8 +127,8 @@ async def remove(tree: Tree, path: str, /, *, recursive: Flag = False) -> Answer
     recursive
         Also remove all nodes below.
     """
-    done = await tree.remove(path, recursive=recursive)
-    return met({"path": path}, done, as_="removed", otherwise=NOT_FOUND)
+    was_removed = await tree.remove(path, recursive=recursive)
+    return met({"path": path}, was_removed, as_="removed", otherwise=NOT_FOUND)
 
 
 @commands.query
@@ -136,7 +140,7 @@ async def children(tree: Tree, path: str = "/", /, *, limit: Positive | None = N
 @commands.query
 async def items(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
     """List a node and all nodes below it, with their values."""
-    rows = ({"path": at, "value": value} async for at, value in first(tree.nodes(path), limit))
+    rows = ({"path": node_path, "value": value} async for node_path, value in first(tree.nodes(path), limit))
     return Rows(("path", "value"), rows)
 
 

@@ -120,9 +120,9 @@ async def unset(value: Value, /, *, if_revision: Revision | None = None) -> Answ
     if_revision
         Only if the value has this revision.
     """
-    done = await value.unset(revision=if_revision)
-    there = not done and if_revision is not None and await value.entry() is not None
-    return met({"name": value.name}, done, otherwise=CONDITION if there else NOT_FOUND)
+    was_unset = await value.unset(revision=if_revision)
+    is_still_set = not was_unset and if_revision is not None and await value.entry() is not None
+    return met({"name": value.name}, was_unset, otherwise=CONDITION if is_still_set else NOT_FOUND)
 
 
 declare_watch(commands)

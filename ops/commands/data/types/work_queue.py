@@ -63,13 +63,13 @@ from quorate.ops.commands.data.typed import Commands, Option, declare_size, usag
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailable
-from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
-from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, pauses
-from quorate.primitives.wire.together import shown_name
+from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, make_retry_policy
+from quorate.primitives.wire.together import format_name
 from quorate.router.client.client import Client
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
-from quorate.shards.frontends.monitoring.observer import clients_of, list_running
+from quorate.shards.frontends.monitoring.observer import fetch_session_clients, list_running
 
 _ATTEMPTS: Final = Option(
     "attempts",
@@ -80,7 +80,7 @@ _ATTEMPTS: Final = Option(
 _COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
 _DEAD_COLUMNS: Final = (*_COLUMNS, "reason")
 _WORKER_COLUMNS: Final = ("worker", "host", "session", Column("running_s", title="seconds"))
-_RETRIED_AT_ONCE: Final = 200
+_RETRY_BATCH_SIZE: Final = 200
 
 commands: Final = Commands(WorkQueue, opening=(_ATTEMPTS,), helps={"id": "The task's id."})
 app: Final = commands.app
@@ -164,13 +164,13 @@ def run(
         Time from TERM to KILL if the task is lost.
     """
     with usage_errors():
-        pauses(retry_in, retry_max)
+        make_retry_policy(retry_in, retry_max)
     job = Job()
 
     @asynccontextmanager
     async def hold(client: Client) -> AsyncIterator[int | None]:
         async with await client.work_queue(name).take(retry_in=retry_in, retry_max=retry_max) as task:
-            job.environment = _environment(task)
+            job.environment = _task_environment(task)
             yield task.token
             if job.code and job.is_stopped:
                 await task.release()
@@ -184,7 +184,7 @@ def run(
     )
 
 
-def _environment(task: Task) -> dict[str, str]:
+def _task_environment(task: Task) -> dict[str, str]:
     """Returns the environment variables that pass a task to COMMAND. Raises Failure if the task does not fit
     into a variable."""
     text = show(task.value)
@@ -232,20 +232,20 @@ async def items(
     errors
         Also show the last error of each dead letter.
     """
-    found = queue.dead_letters() if dead else queue.tasks()
-    more = ("error",) if errors else ()
+    tasks = queue.dead_letters() if dead else queue.tasks()
+    error_column = ("error",) if errors else ()
 
     async def list_rows() -> AsyncIterator[dict[str, Any]]:
         workers: dict[int, dict[str, Any]] | None = None
-        async for task in first(found, limit):
-            row = {name: getattr(task, name) for name in _DEAD_COLUMNS + more}
+        async for task in first(tasks, limit):
+            row = {name: getattr(task, name) for name in _DEAD_COLUMNS + error_column}
             if task.state == "assigned" and common.write != "simple":
                 workers = await _find_workers(queue) if workers is None else workers
                 row |= workers.get(task.id, {})
             yield row
 
     columns: Columns = (*_COLUMNS, *_WORKER_COLUMNS) if common.write == "table" else _COLUMNS
-    return Rows((*(_DEAD_COLUMNS if dead else columns), *more), list_rows())
+    return Rows((*(_DEAD_COLUMNS if dead else columns), *error_column), list_rows())
 
 
 async def _find_workers(queue: WorkQueue) -> dict[int, dict[str, Any]]:
@@ -257,12 +257,16 @@ async def _find_workers(queue: WorkQueue) -> dict[int, dict[str, Any]]:
     except (PermissionDenied, ProtocolError, Unavailable) as error:
         notice(f"the workers are not shown: {error}")
         return {}
-    clients = await clients_of(client, ids, {task["session"] for task in running})
+    clients = await fetch_session_clients(client, ids, {task["session"] for task in running})
     workers: dict[int, dict[str, Any]] = {}
     for task in running:
-        own = clients.get(task["session"])
-        named = {} if own is None else {"worker": own["name"] or None, "host": own["host"] or None}
-        workers[task["id"]] = {**named, "session": task["session"], "running_s": task["running_s"]}
+        worker_client = clients.get(task["session"])
+        worker_fields = (
+            {}
+            if worker_client is None
+            else {"worker": worker_client["name"] or None, "host": worker_client["host"] or None}
+        )
+        workers[task["id"]] = {**worker_fields, "session": task["session"], "running_s": task["running_s"]}
     return workers
 
 
@@ -279,15 +283,17 @@ async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = Fal
     """
     if all == (id is not None):
         raise UsageError("give either a task's ID, or --all for all dead letters")
-    if not await _is_there(queue):
+    if not await _queue_exists(queue):
         return None
     if id is not None:
         return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
     # List all ids before retrying any, so that a task which dies again is not retried forever.
     ids, retried = [task.id async for task in queue.dead_letters()], 0
-    for start in range(0, len(ids), _RETRIED_AT_ONCE):
+    for start in range(0, len(ids), _RETRY_BATCH_SIZE):
         retried += sum(
-            await together([partial(queue.retry, id) for id in ids[start : start + _RETRIED_AT_ONCE]])
+            await run_concurrently(
+                [partial(queue.retry, id) for id in ids[start : start + _RETRY_BATCH_SIZE]]
+            )
         )
     return answer_with(name=queue.name, retried=retried)
 
@@ -298,16 +304,16 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
 
     Exit code 3: there is no such task.
     """
-    is_removed = await _is_there(queue) and await queue.remove(id)
+    is_removed = await _queue_exists(queue) and await queue.remove(id)
     return Answer({"name": queue.name, "id": id, "removed": True}) if is_removed else None
 
 
-async def _is_there(queue: WorkQueue) -> bool:
+async def _queue_exists(queue: WorkQueue) -> bool:
     """Whether the queue exists; prints a notice if not. Callers check first, because a write would create a
     queue under a mistyped name or namespace. Always True in a transaction's step, which cannot check."""
     if queue._port.gathering.step is not None or await queue.exists():
         return True
-    notice(f"there is no work queue {shown_name(queue.name)} in the namespace {queue.namespace!r}")
+    notice(f"there is no work queue {format_name(queue.name)} in the namespace {queue.namespace!r}")
     return False
 
 

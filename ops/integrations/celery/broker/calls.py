@@ -27,21 +27,21 @@ class BrokerGone(OperationalError):
     signals."""
 
 
-_loops: Final[ProcessLocal[set[int]]] = ProcessLocal()
+_event_loop_threads: Final[ProcessLocal[set[int]]] = ProcessLocal()
 """The ids of the threads that run a worker's event loop."""
 
 
 def note_event_loop() -> None:
     """Records that the calling thread runs a worker's event loop."""
-    _loops.setdefault(set()).add(threading.get_ident())
+    _event_loop_threads.setdefault(set()).add(threading.get_ident())
 
 
 @contextmanager
-def connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[None]:
+def as_connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[None]:
     """Re-raises the block's transient errors as connection errors, because kombu would mistake a TimeoutError
     for an idle queue. If ``is_final()`` is true, raises ``BrokerGone``, which kombu does not retry."""
     try:
         yield
     except (*TRANSIENT, BrokerUnavailable) as error:
-        is_in_loop = threading.get_ident() in (_loops.get() or ()) and not is_in_task()
+        is_in_loop = threading.get_ident() in (_event_loop_threads.get() or ()) and not is_in_task()
         raise (BrokerGone if is_in_loop or is_final() else BrokerUnavailable)(str(error)) from error

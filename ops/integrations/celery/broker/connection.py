@@ -13,16 +13,16 @@ from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 from quorate.ops.integrations.celery.broker.calls import (
     BrokerGone,
     BrokerUnavailable,
-    connection_errors,
+    as_connection_errors,
     logger,
 )
-from quorate.ops.integrations.celery.broker.delayed import Delayed
+from quorate.ops.integrations.celery.broker.delayed import DelayedTaskIndex
 from quorate.ops.integrations.celery.broker.deliveries import Deliveries
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.publishing import Publisher
-from quorate.ops.integrations.celery.broker.shared_queues import Outcomes, Prefetcher, SharedDelivery
+from quorate.ops.integrations.celery.broker.shared_queues import OutcomeReporter, Prefetcher, SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import (
     Topology,
     is_for_commands,
@@ -73,24 +73,28 @@ class ConnectionState:
         self.inbox: Final = Inbox()
         self.topology: Final = Topology(cluster, options)
         self.parts: Final = parts_of(cluster, f"{options.prefix}parts")
-        self.delayed: Final = Delayed(cluster, self.topology, options.prefix)
+        self.delayed: Final = DelayedTaskIndex(cluster, self.topology, options.prefix)
         self.publisher: Final = Publisher(cluster, self.topology, self.parts, self.delayed, options)
         has_dead_letters = options.attempts is not None
-        self.outcomes: Final = Outcomes(cluster, self.inbox, self.parts, has_dead_letters=has_dead_letters)
+        self.outcomes: Final = OutcomeReporter(
+            cluster, self.inbox, self.parts, has_dead_letters=has_dead_letters
+        )
         self.local_queues: Final = LocalQueues(cluster, self.inbox, self.topology, options.call_timeout)
         self.auto_deleted: Final[set[str]] = set()
         """The shared queues that were declared with ``auto_delete``."""
         self.channels: Final[list[OpenChannel]] = []
-        self._consumed: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
-        self._replies: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
-        self._draining = 0
+        self._task_prefetchers: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
+        self._reply_prefetchers: Final[WeakKeyDictionary[Prefetcher, str]] = WeakKeyDictionary()
+        self._draining_threads = 0
         """How many threads are in :meth:`drain_events`."""
-        self._waker: Final = Chore(self._wake, min(max(1.0, options.eta_lead / 2), WAKE_SECONDS))
+        self._waker: Final = Chore(
+            self._wake_delayed_messages, min(max(1.0, options.eta_lead / 2), WAKE_SECONDS)
+        )
         self._process: Final[ProcessLocal[None]] = ProcessLocal()
         self._session_watch: Future[None] | None = None
         self._session_state: str = LeaseState.CONNECTED
         self._outage: Final = outage
-        self.is_of_worker = False
+        self.belongs_to_worker = False
         """Whether a worker's event loop receives messages through this connection."""
         self.is_closed = False
         _connections.add(self)
@@ -105,35 +109,35 @@ class ConnectionState:
         """Raises BrokerUnavailable in a forked process, where the connection can only publish."""
         if self.is_forked:
             raise BrokerUnavailable(
-                f"this connection belongs to process {self._process.creator}, from which this one was forked;"
+                f"this connection belongs to process {self._process.creator_pid}, from which this one was forked;"
                 " open another one to receive messages here"
             )
 
     @contextmanager
-    def calling(self, exchange: str = "") -> Iterator[None]:
+    def guard_calls(self, exchange: str = "") -> Iterator[None]:
         """Wraps a block that calls the cluster on behalf of ``exchange``. Raises a connection error while the
         cluster is down."""
 
         def is_final() -> bool:  # A replaced client fails only until kombu reconnects, so retrying helps.
             return is_for_commands(exchange) and not is_replaced(self.cluster)
 
-        with connection_errors(is_final), self._outage.heeded(self.client.connect_timeout):
+        with as_connection_errors(is_final), self._outage.fail_fast(self.client.connect_timeout):
             yield
 
     def read_parts(self, reference: bytes) -> Any:
         """Returns the content of a large message, which is stored in parts, or None if the parts are gone."""
-        with self.calling():
+        with self.guard_calls():
             return self.parts.read(reference, timeout=self.options.call_timeout)
 
     def move_to_end(self, delivery: SharedDelivery) -> bool:
         """Puts a Celery task at the end of its queue; see ``Publisher.move_to_end``."""
-        with self.calling():
+        with self.guard_calls():
             return self.publisher.move_to_end(delivery, self.options.call_timeout)
 
     def flush(self) -> None:
         """Waits until the cluster has this connection's acknowledgements and rejections."""
         if not self.is_forked and self.outcomes.open:
-            with self.calling():
+            with self.guard_calls():
                 self.outcomes.flush(self.options.call_timeout)
 
     def watch_session(self) -> None:
@@ -143,25 +147,27 @@ class ConnectionState:
         if self._session_watch is None:
             self.parts.sweeper.start()
             keeper_of(self.cluster, self.options).sweeper.start()
-            with connection_errors():
+            with as_connection_errors():
                 self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
-            self._session_watch.add_done_callback(lambda _: self._check_messages())
+            self._session_watch.add_done_callback(lambda _: self._check_for_lost_messages())
 
-    def prefetcher(self, queue: str) -> Prefetcher:
+    def create_prefetcher(self, queue: str) -> Prefetcher:
         """Creates the prefetcher that supplies a new consumer of a shared queue with messages."""
         supply = Prefetcher(self.cluster, self.inbox, self.outcomes, self.topology.work_queue(queue))
         if is_reply_queue(queue):
             with self.inbox.changed:
-                self._replies[supply] = queue
+                self._reply_prefetchers[supply] = queue
             _reply_readers[queue] = self
-        if self.is_of_worker or not is_reply_queue(queue):  # A queue of tasks may be named by a UUID, too.
+        if self.belongs_to_worker or not is_reply_queue(
+            queue
+        ):  # A queue of tasks may be named by a UUID, too.
             with self.inbox.changed:
-                self._consumed[supply] = queue
+                self._task_prefetchers[supply] = queue
             self._waker.start()
         return supply
 
     @staticmethod
-    def free_replies(queue: str) -> None:
+    def release_prefetched_replies(queue: str) -> None:
         """Returns prefetched ``rpc://`` results to their queue, so that ``basic_get`` can find them. Celery's
         ``get()`` leaves a consumer behind on another connection, which would hide them from ``ready()``. That
         consumer pauses until its connection next calls ``drain_events``."""
@@ -169,28 +175,28 @@ class ConnectionState:
         if reader is None or reader.is_forked:
             return
         with reader.inbox.changed:
-            if reader._draining or reader.inbox.is_attached:
+            if reader._draining_threads or reader.inbox.is_attached:
                 return
-            for supply, name in list(reader._replies.items()):
+            for supply, name in list(reader._reply_prefetchers.items()):
                 if name == queue:
                     supply.pause()
         reader.flush()
 
-    def _wake(self) -> None:
+    def _wake_delayed_messages(self) -> None:
         with self.inbox.changed:
             if self.is_closed:
                 raise ClientClosed("the connection is closed")
-            queues = set(self._consumed.values())
+            queues = set(self._task_prefetchers.values())
         for queue in queues:
             self.delayed.wake(queue, self.options.eta_lead, self.options.call_timeout)
 
     def _on_state(self, state: str) -> None:
         self._session_state = state
         if state == LeaseState.LOST:
-            self.topology.renew_uses()
-        self._check_messages()
+            self.topology.renew_registrations()
+        self._check_for_lost_messages()
 
-    def _check_messages(self) -> None:
+    def _check_for_lost_messages(self) -> None:
         """Fails the connection if it has lost messages. A session has a lease with each group, and reports
         only the first lease that it loses. So the check repeats until the session is connected."""
         if is_replaced(self.cluster):
@@ -198,53 +204,55 @@ class ConnectionState:
             return
         if self._session_watch is not None and self._session_watch.done():
             return
-        if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
+        if lost_count := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
             # Only a connection error makes Celery forget the tasks that it has reserved.
-            text = f"the session was lost, and its unacknowledged messages ({lost}) return to their queues"
+            text = (
+                f"the session was lost, and its unacknowledged messages ({lost_count}) return to their queues"
+            )
             self.inbox.fail(BrokerUnavailable(text))
         elif self._session_state != LeaseState.CONNECTED:
-            self._check_cluster()
-            call_later(CHECK_SECONDS, self._check_messages)
+            self._check_for_outage()
+            call_later(CHECK_SECONDS, self._check_for_lost_messages)
 
-    def _check_cluster(self) -> None:
+    def _check_for_outage(self) -> None:
         """Fails a worker's connection if the cluster is down. A worker that holds messages keeps them until
         its session is lost. Other consumers keep waiting, since not all of them would reconnect."""
-        if self.is_of_worker and not any(len(channel.deliveries) for channel in list(self.channels)):
+        if self.belongs_to_worker and not any(len(channel.deliveries) for channel in list(self.channels)):
             self._outage.ask()
-            if text := self._outage.reason(self.client.connect_timeout):
-                self.inbox.fail(BrokerUnavailable(text))
+            if reason := self._outage.down_reason(self.client.connect_timeout):
+                self.inbox.fail(BrokerUnavailable(reason))
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Delivers at least one message. Raises TimeoutError after ``timeout`` seconds."""
         self.require_own_process()
-        end = None if timeout is None else time.monotonic() + timeout
+        deadline = None if timeout is None else time.monotonic() + timeout
         try:
             with self.inbox.changed:
-                self._draining += 1
-                for supply in list(self._replies):
+                self._draining_threads += 1
+                for supply in list(self._reply_prefetchers):
                     supply.resume()
-            while not self.inbox.drain(None if end is None else max(0.0, end - time.monotonic())):
-                if end is not None and time.monotonic() >= end:
+            while not self.inbox.drain(None if deadline is None else max(0.0, deadline - time.monotonic())):
+                if deadline is not None and time.monotonic() >= deadline:
                     raise TimeoutError("timed out")
         except Exception as error:
             if error is self.inbox.failure:
                 # Close only now that the caller sees the error: kombu silently replaces a closed connection,
                 # without restoring its consumers.
-                self._end()
+                self._close_nowait()
             raise
         finally:
             with self.inbox.changed:
-                self._draining -= 1
+                self._draining_threads -= 1
 
     def close(self) -> None:
         """Closes the channels, and waits until the cluster has their acknowledgements."""
         if self.is_forked:
             self.inbox.detach(is_forked=True)
         else:
-            self._end()
+            self._close_nowait()
             self.flush()
 
-    def _end(self) -> None:
+    def _close_nowait(self) -> None:
         with self.inbox.changed:
             self.is_closed = True
             for channel in list(self.channels):

@@ -30,7 +30,7 @@ from kombu import serialization
 from kombu.utils.json import dumps, loads
 
 from quorate.ops.integrations.celery.broker.calls import logger
-from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of, time_of
+from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of, parse_time
 from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands
 from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.outages import TRANSIENT
@@ -40,48 +40,52 @@ from quorate.router.blocking.handles_generated import Client
 
 SECONDS_MIN: Final = 1.0
 """A task that is due in fewer seconds than this is not indexed."""
-WINDOW: Final = 200
+CONCURRENT_CALLS: Final = 200
 """The maximum number of calls to the cluster in progress at a time."""
 ALARM_MARGIN_S: Final = 86_400.0
 """An alarm (the map entry that wakes a delayed message) outlives the delay by this many seconds, since the
 queue's Raft group may be down while the map's group is up."""
 _ALARM: Final = struct.Struct(">16sQQ")
 """The layout of an alarm's key: a digest of the queue's name, the ETA in ms, and the message's number."""
-_UNKNOWN: Final = 1 << 63
+_UNKNOWN_NUMBER: Final = 1 << 63
 """A message that a transaction submits has no known number yet. Its alarm uses this bit, combined with a hash
 of the task id, instead."""
-_REVOKED: Final = "quorate_revoked"
+_REVOKED_HEADER: Final = "quorate_revoked"
 """The name of the header that marks a message as the copy of a revoked task."""
 
 
-def _key(id: object) -> str:
+def _task_key(id: object) -> str:
     """Returns the map key for a task id, which may also be a UUID or a number. A long id is truncated, so
     several tasks may share an entry."""
     return str(id).encode(errors="replace")[:KEY_BYTES_MAX].decode(errors="ignore")
 
 
-def _alarm(queue: str, seconds: float, number: int = 0) -> bytes:
+def _pack_alarm_key(queue: str, seconds: float, number: int = 0) -> bytes:
     return _ALARM.pack(hashlib.sha256(queue.encode()).digest(), max(0, int(seconds * 1000)), number)
 
 
-def _eta(headers: Mapping[str, Any]) -> float:
+def _eta_timestamp(headers: Mapping[str, Any]) -> float:
     """Returns the ETA in the headers as a Unix timestamp, or 0 if there is none."""
-    at = time_of(headers.get("eta"))
-    return 0.0 if at is None else at.timestamp()
+    eta = parse_time(headers.get("eta"))
+    return 0.0 if eta is None else eta.timestamp()
 
 
-def _alarm_of(queue: str, headers: Mapping[str, Any], number: int | None) -> bytes:
-    return _alarm(queue, _eta(headers), number or _UNKNOWN | zlib.crc32(_key(headers.get("id")).encode()))
+def _alarm_key_of(queue: str, headers: Mapping[str, Any], number: int | None) -> bytes:
+    return _pack_alarm_key(
+        queue,
+        _eta_timestamp(headers),
+        number or _UNKNOWN_NUMBER | zlib.crc32(_task_key(headers.get("id")).encode()),
+    )
 
 
-def _alarms_of(queue: str, task: Any) -> set[bytes]:
+def _alarm_keys_of(queue: str, task: Any) -> set[bytes]:
     """Returns the two alarm keys that a work queue's task may have: with its number, and with the placeholder
     for an unknown number."""
     headers = headers_of(task.value)
-    return {_alarm_of(queue, headers, number) for number in (task.id, None)}
+    return {_alarm_key_of(queue, headers, number) for number in (task.id, None)}
 
 
-class Delayed:
+class DelayedTaskIndex:
     """One broker's index of the tasks that wait for their ETA, kept in a sorted map."""
 
     def __init__(self, client: Client, topology: Topology, prefix: str) -> None:
@@ -95,37 +99,46 @@ class Delayed:
         if not numbers or envelope.due_in < SECONDS_MIN:
             return
         id = envelope.headers.get("id")
-        text = "an outage may delay the task %r, and a revocation may reach only running workers: %s"
+        log_format = "an outage may delay the task %r, and a revocation may reach only running workers: %s"
         try:
             if id is not None:
-                self._put(_key(id), dict(numbers), envelope.due_in, timeout)
+                self._put(_task_key(id), dict(numbers), envelope.due_in, timeout)
             for queue, number in numbers.items() if envelope.delay else ():
                 # An alarm without a message number forces a search of the queue. It gets no margin, so it
                 # expires before it is needed, unless an outage has paused the delay.
                 ttl = time_to_live(envelope.delay + (ALARM_MARGIN_S if number else 0))
-                self._map.put(_alarm_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
+                self._map.put(_alarm_key_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
         except PermissionDenied as error:
-            logger.debug(text, id, error)
+            logger.debug(log_format, id, error)
         except TRANSIENT as error:
-            logger.warning(text, id, error)
+            logger.warning(log_format, id, error)
 
     def wake(self, queue: str, lead: float, timeout: float) -> None:
         """Makes the delayed messages ready whose ETA is less than ``lead`` seconds away."""
         horizon = time.time() + lead - SECONDS_MIN  # Let the cluster's own timer fire first.
         tasks, is_searched = self._topology.work_queue(queue), False
-        each: Any = partial(call_each, self._client, WINDOW, timeout=timeout)
-        due = partial(
-            self._map.range, _alarm(queue, 0), _alarm(queue, horizon), limit=WINDOW, timeout=timeout
+        call_for_each: Any = partial(call_each, self._client, CONCURRENT_CALLS, timeout=timeout)
+        read_due_alarms = partial(
+            self._map.range,
+            _pack_alarm_key(queue, 0),
+            _pack_alarm_key(queue, horizon),
+            limit=CONCURRENT_CALLS,
+            timeout=timeout,
         )
-        while keys := list[Any](key for key, _ in due()):
+        while keys := list[Any](key for key, _ in read_due_alarms()):
             numbers = [_ALARM.unpack(key)[2] for key in keys]
-            if max(numbers) >= _UNKNOWN and not is_searched:
-                found, is_searched = tasks.tasks(timeout=timeout), True
+            if max(numbers) >= _UNKNOWN_NUMBER and not is_searched:
+                candidates, is_searched = tasks.tasks(timeout=timeout), True
             else:
-                found = each(tasks.get, [(number,) for number in numbers if number < _UNKNOWN])
-            delayed = (task for task in found if task and task.state == "delayed")
-            each(tasks.retry, ((task.id,) for task in delayed if _eta(headers_of(task.value)) <= horizon))
-            self._forget(keys, timeout)
+                candidates = call_for_each(
+                    tasks.get, [(number,) for number in numbers if number < _UNKNOWN_NUMBER]
+                )
+            delayed = (task for task in candidates if task and task.state == "delayed")
+            call_for_each(
+                tasks.retry,
+                ((task.id,) for task in delayed if _eta_timestamp(headers_of(task.value)) <= horizon),
+            )
+            self._remove_keys(keys, timeout)
 
     def _put(self, key: str, numbers: dict[str, Any], seconds: float, timeout: float) -> None:
         while not self._map.put_if_absent(key, numbers, ttl=time_to_live(seconds), timeout=timeout):
@@ -139,45 +152,51 @@ class Delayed:
     def remove(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, list[Any]]]:
         """Removes the messages of the tasks with these ids. Yields each queue's name with the values that
         were removed from it."""
-        wanted = set(map(str, ids))
+        wanted_ids = set(map(str, ids))
         try:
-            found: dict[Any, Any] = self._map.get_many(map(_key, wanted), timeout=timeout)
+            numbers_by_id: dict[Any, Any] = self._map.get_many(map(_task_key, wanted_ids), timeout=timeout)
         except PermissionDenied:
             return
-        each: Any = partial(call_each, self._client, WINDOW, timeout=timeout)
-        for queue in {queue for numbers in found.values() for queue in numbers}:
+        call_for_each: Any = partial(call_each, self._client, CONCURRENT_CALLS, timeout=timeout)
+        for queue in {queue for numbers in numbers_by_id.values() for queue in numbers}:
             tasks = self._topology.work_queue(queue)
-            numbers = [one[queue] for one in found.values() if queue in one]
-            searched = tasks.tasks(timeout=timeout) if None in numbers else each(tasks.get, zip(numbers))
-            own = [task for task in searched if task and _is_among(task.value, wanted)]
-            removed = each(tasks.remove, [(task.id,) for task in own])
-            yield queue, [task.value for task in compress(own, removed)]
-            self._forget([key for task in own for key in _alarms_of(queue, task)], timeout)
-        self._forget(list(found), timeout)
+            numbers = [one[queue] for one in numbers_by_id.values() if queue in one]
+            candidates = (
+                tasks.tasks(timeout=timeout) if None in numbers else call_for_each(tasks.get, zip(numbers))
+            )
+            matching_tasks = [task for task in candidates if task and _is_among(task.value, wanted_ids)]
+            removed = call_for_each(tasks.remove, [(task.id,) for task in matching_tasks])
+            yield queue, [task.value for task in compress(matching_tasks, removed)]
+            self._remove_keys(
+                [key for task in matching_tasks for key in _alarm_keys_of(queue, task)], timeout
+            )
+        self._remove_keys(list(numbers_by_id), timeout)
 
     def forget_queue(self, queue: str, timeout: float) -> None:
         """Removes the index entries and alarms of tasks that a purge has removed from the queue."""
         try:
-            notes: list[tuple[Any, Any]] = list(self._map.items(timeout=timeout))
+            entries: list[tuple[Any, Any]] = list(self._map.items(timeout=timeout))
         except PermissionDenied:
             return
-        own = {key for key, numbers in notes if numbers.keys() == {queue}}
-        own |= {key for key, _ in notes if isinstance(key, bytes) and key[:16] == _alarm(queue, 0)[:16]}
-        if own:
+        stale_keys = {key for key, numbers in entries if numbers.keys() == {queue}}
+        stale_keys |= {
+            key for key, _ in entries if isinstance(key, bytes) and key[:16] == _pack_alarm_key(queue, 0)[:16]
+        }
+        if stale_keys:
             for task in self._topology.work_queue(queue).tasks(timeout=timeout):
-                own -= {_key(headers_of(task.value).get("id")), *_alarms_of(queue, task)}
-            self._forget([*own], timeout)
+                stale_keys -= {_task_key(headers_of(task.value).get("id")), *_alarm_keys_of(queue, task)}
+            self._remove_keys([*stale_keys], timeout)
 
-    def _forget(self, ids: list[Any], timeout: float) -> None:
-        call_each(self._client, WINDOW, self._map.remove, zip(ids), timeout=timeout)
+    def _remove_keys(self, keys: list[Any], timeout: float) -> None:
+        call_each(self._client, CONCURRENT_CALLS, self._map.remove, zip(keys), timeout=timeout)
 
 
 def _is_among(value: Any, ids: set[str]) -> bool:
     headers = headers_of(value)
-    return str(headers.get("id")) in ids and _REVOKED not in headers
+    return str(headers.get("id")) in ids and _REVOKED_HEADER not in headers
 
 
-def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
+def parse_revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
     """Returns the task ids in a message that is Celery's ``revoke`` command for all workers. Returns an empty
     list for any other message."""
     if not is_for_commands(exchange) or message["headers"].keys() != {"clock", "expires"}:
@@ -191,17 +210,17 @@ def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
     return []
 
 
-def revoked_copy(value: Mapping[str, Any]) -> Envelope:
+def make_revoked_copy(value: Mapping[str, Any]) -> Envelope:
     """Returns a copy of a task that is due now and marked as revoked. Workers of older releases see the copy
     as expired."""
     head = loads(value["head"])
-    head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED: True})
+    head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED_HEADER: True})
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)
 
 
 def note_if_revoked(headers: dict[str, Any]) -> None:
     """Adds the task to the revoked set of this process's worker if the received message is a
-    :func:`revoked_copy`."""
-    if _REVOKED in headers and (state := sys.modules.get("celery.worker.state")) is not None:
+    :func:`make_revoked_copy`."""
+    if _REVOKED_HEADER in headers and (state := sys.modules.get("celery.worker.state")) is not None:
         state.revoked.add(headers["id"])
         headers["expires"] = None

@@ -23,7 +23,7 @@ from kombu.message import Message
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.delayed import note_if_revoked
-from quorate.ops.integrations.celery.broker.envelopes import reference_in, restored, unseal
+from quorate.ops.integrations.celery.broker.envelopes import decode_message, reference_in, restore_value
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalDelivery, LocalQueue
 from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
@@ -55,7 +55,7 @@ class Consumer:
 
     def backlog(self) -> int:
         """Returns how many messages this consumer can deliver now."""
-        room, ready = None if self.no_ack else self._deliveries.room(), len(self.supply)
+        room, ready = None if self.no_ack else self._deliveries.free_capacity(), len(self.supply)
         return ready if room is None else min(room, ready)
 
     def pop(self) -> Callable[[], bool]:
@@ -63,7 +63,7 @@ class Consumer:
         did so."""
         # The last message may have expired since ``backlog``.
         tag = self._deliveries.admit(self.supply.pop(), self) if len(self.supply) else None
-        self._deliveries.served(self)
+        self._deliveries.on_consumer_served(self)
         return partial(self._deliver, tag)
 
     def _deliver(self, tag: int | None) -> bool:
@@ -100,30 +100,30 @@ class Deliveries:
         self._abandoned: Final[dict[int, Delivery]] = {}
         """The messages that were unacknowledged when the channel closed."""
         self.consumers: Final[dict[str, Consumer]] = {}
-        self._turns: Final[list[Consumer]] = []
+        self._turn_order: Final[list[Consumer]] = []
         """The consumers; the one that has waited longest for a message comes first."""
         self.prefetch_count = 0
         """The maximum number of unacknowledged messages of all consumers together; 0 means no limit."""
-        self._counted = 0
+        self._prefetched_count = 0
         """The number of unacknowledged messages that count against ``prefetch_count``."""
 
-    def room(self) -> int | None:
+    def free_capacity(self) -> int | None:
         """Returns how many more messages the consumers may receive, or None if there is no limit."""
-        return max(0, self.prefetch_count - self._counted) if self.prefetch_count else None
+        return max(0, self.prefetch_count - self._prefetched_count) if self.prefetch_count else None
 
-    def served(self, consumer: Consumer) -> None:
+    def on_consumer_served(self, consumer: Consumer) -> None:
         """Moves a consumer that received a message to the end of the turn order. The caller holds the inbox's
         lock."""
-        self._turns.remove(consumer)
-        self._turns.append(consumer)
-        self._refill()
+        self._turn_order.remove(consumer)
+        self._turn_order.append(consumer)
+        self._distribute_capacity()
 
-    def _refill(self) -> None:
+    def _distribute_capacity(self) -> None:
         """Divides the free prefetch capacity among the consumers' queues."""
-        room = self.room()
+        room = self.free_capacity()
         spare = room or 0
         others = []
-        for consumer in self._turns:
+        for consumer in self._turn_order:
             supply = consumer.supply
             if consumer.no_ack or room is None:
                 supply.allow(None)
@@ -142,7 +142,7 @@ class Deliveries:
         """Changes the prefetch limit, also for consumers that are already running."""
         with self._inbox.changed:
             self.prefetch_count = limit
-            self._refill()
+            self._distribute_capacity()
 
     def add(self, consumer: Consumer) -> None:
         """Starts a consumer, replacing any consumer with the same tag."""
@@ -150,10 +150,10 @@ class Deliveries:
             self.cancel(consumer.tag)
             self.consumers[consumer.tag] = consumer
             self._inbox.sources.append(consumer)
-            self._turns.append(consumer)
+            self._turn_order.append(consumer)
             if isinstance(consumer.supply, Prefetcher):
-                consumer.supply.refill = self._refill
-            self._refill()
+                consumer.supply.refill = self._distribute_capacity
+            self._distribute_capacity()
 
     def cancel(self, tag: str) -> Consumer | None:
         """Stops a consumer and returns it. Its unacknowledged messages stay with the channel."""
@@ -161,9 +161,9 @@ class Deliveries:
             consumer = self.consumers.pop(tag, None)
             if consumer is not None:
                 self._inbox.sources.remove(consumer)
-                self._turns.remove(consumer)
+                self._turn_order.remove(consumer)
                 consumer.supply.close()
-                self._refill()
+                self._distribute_capacity()
             return consumer
 
     def admit(self, delivery: Delivery, consumer: Consumer | None) -> int | None:
@@ -178,19 +178,19 @@ class Deliveries:
                 tag = next(self._tags)
                 self._unacknowledged[tag] = delivery, consumer
                 if consumer is not None and not consumer.no_ack:
-                    self._counted += 1
+                    self._prefetched_count += 1
                 return tag
         return None
 
     def open(self, tag: int | None, *, no_ack: bool) -> Any:
         """Returns the ``kombu.Message`` for a delivery tag, or None if it must not be delivered. This may
         wait for the cluster, so the caller must not hold the inbox's lock."""
-        if tag is None or (held := self._unacknowledged.get(tag)) is None:
+        if tag is None or (entry := self._unacknowledged.get(tag)) is None:
             return None
-        value = held[0].value
+        value = entry[0].value
         if reference := reference_in(value):
             try:
-                value = restored(value, self._read_parts(reference))
+                value = restore_value(value, self._read_parts(reference))
             except BaseException:
                 self.finish(tag, ABANDON)
                 raise
@@ -199,23 +199,23 @@ class Deliveries:
                 self.finish(tag, ACKNOWLEDGE)
                 return None
         try:
-            fields = unseal(value)
+            fields = decode_message(value)
         except ValueError as error:
             logger.error("a message is set aside: %s", error)
             self.finish(tag, methodcaller("set_aside"))
             return None
-        if not reference and self._gives_way(tag, held[0]):
+        if not reference and self._move_to_end_if_stuck(tag, entry[0]):
             return None
-        fields["delivery_info"]["redelivered"] = held[0].is_redelivered
+        fields["delivery_info"]["redelivered"] = entry[0].is_redelivered
         note_if_revoked(fields["headers"])
         if no_ack:
             self.finish(tag, ACKNOWLEDGE)
         return Message(channel=self._channel, delivery_tag=tag, **fields)
 
-    def _gives_way(self, tag: int, delivery: Delivery) -> bool:
+    def _move_to_end_if_stuck(self, tag: int, delivery: Delivery) -> bool:
         """Moves a task that has been redelivered too often to the end of its queue. Returns whether it was
         moved."""
-        if not isinstance(delivery, SharedDelivery) or not delivery.has_had_its_turns:
+        if not isinstance(delivery, SharedDelivery) or not delivery.is_stuck_at_head:
             return False
         try:
             is_moved = self._move_to_end(delivery)
@@ -228,8 +228,8 @@ class Deliveries:
 
     def holds(self, tag: int) -> bool:
         """Whether a message is unacknowledged and still held exclusively by this channel."""
-        held = self._unacknowledged.get(tag)
-        return held is not None and not held[0].is_lost
+        entry = self._unacknowledged.get(tag)
+        return entry is not None and not entry[0].is_lost
 
     def acknowledge(self, tag: int, then: Callable[[], object] | None = None) -> None:
         """Acknowledges a message, even after :meth:`abandon_all`. Calls ``then`` when the cluster has
@@ -255,13 +255,13 @@ class Deliveries:
             raise PreconditionFailed(f"{tag!r} is not a delivery tag; pass message.delivery_tag")
         with self._inbox.changed:
             tags = [each for each in self._unacknowledged if each <= tag or not tag] if multiple else [tag]
-            for each in tags:
-                if each in self._unacknowledged:
-                    delivery, consumer = self._unacknowledged.pop(each)
+            for settled_tag in tags:
+                if settled_tag in self._unacknowledged:
+                    delivery, consumer = self._unacknowledged.pop(settled_tag)
                     outcome(delivery)
                     if consumer is not None and not consumer.no_ack:
-                        self._counted -= 1
-            self._refill()
+                        self._prefetched_count -= 1
+            self._distribute_capacity()
 
     def finish_all(self, outcome: Callable[[Delivery], None]) -> None:
         """Settles all messages with ``outcome``, newest first. That keeps their order, since a local queue

@@ -64,29 +64,29 @@ class Envelope:
     def is_large(self) -> bool:
         return self.size > VALUE_BYTES_MAX
 
-    def joined(self) -> bytes:
+    def join_head_and_body(self) -> bytes:
         """Returns the bytes to store in parts for a large message: the head, a zero byte (which JSON never
         contains), and the body."""
         return b"\0".join((self.value["head"].encode(), self.value["body"]))
 
-    def stub(self, reference: bytes) -> dict[str, Any]:
+    def make_stub(self, reference: bytes) -> dict[str, Any]:
         """Returns the small placeholder that is queued instead of a large value stored in parts. Its head
         keeps only the headers that listings need."""
-        brief = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
-        return {"key": self.value["key"], "head": dumps({"headers": brief}), "parts": reference}
+        listed_headers = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
+        return {"key": self.value["key"], "head": dumps({"headers": listed_headers}), "parts": reference}
 
-    def options(self, queue_ttl: float | None) -> dict[str, Any]:
+    def submit_options(self, queue_ttl: float | None) -> dict[str, Any]:
         """Returns the options of ``WorkQueue.submit``."""
-        ttl = shorter(self.ttl, queue_ttl)
+        ttl = min_ttl(self.ttl, queue_ttl)
         ttl = None if ttl is None else time_to_live(self.delay + max(ttl, _TTL_MIN))
         return {"priority": self.priority, "delay": self.delay, "ttl": ttl}
 
 
-def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> Envelope:
+def build_envelope(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> Envelope:
     """Prepares a message for the cluster. Raises TooLarge, and ValueError for an invalid property."""
-    body, headers, given = message["body"], message["headers"], message["properties"]
+    body, headers, all_properties = message["body"], message["headers"], message["properties"]
     body = body.encode() if isinstance(body, str) else bytes(body or b"")
-    properties = {name: given[name] for name in _PROPERTIES if given.get(name) is not None}
+    properties = {name: all_properties[name] for name in _PROPERTIES if all_properties.get(name) is not None}
     head = dumps(
         {
             "exchange": exchange,
@@ -100,17 +100,17 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
     delay = min(max(0.0, due_in - eta_lead), SECONDS_MAX)
     ttl = None
     if "expiration" in properties:
-        ttl = max(0.0, _whole_number(properties, "expiration") / 1000)
+        ttl = max(0.0, _read_int_property(properties, "expiration") / 1000)
         if expires := task_fields(message).get("expires"):
             # The task must reach a worker, however late. Only a worker can mark it as revoked.
             delay, ttl = min(delay, max(ttl, _seconds_until(expires) or 0.0)), None
-    priority = min(max(_whole_number(properties, "priority"), 0), PRIORITY_MAX)
+    priority = min(max(_read_int_property(properties, "priority"), 0), PRIORITY_MAX)
     value = {"key": key, "head": head, "body": body}
     envelope = Envelope(value, headers, priority=priority, due_in=due_in, delay=delay, ttl=ttl)
     if envelope.size > BYTES_MAX:
-        what = f"the task {headers['task']!r}" if "task" in headers else "the message"
+        description = f"the task {headers['task']!r}" if "task" in headers else "the message"
         raise TooLarge(
-            f"{what} has {envelope.size:,} bytes, and a message can have 64 MiB; store the data elsewhere and"
+            f"{description} has {envelope.size:,} bytes, and a message can have 64 MiB; store the data elsewhere and"
             " send its name, or compress it with compression='zlib'"
         )
     return envelope
@@ -146,18 +146,18 @@ def reference_in(value: Any) -> bytes | None:
     return reference if is_reference(reference) else None
 
 
-def restored(stub: Any, joined: bytes | None) -> dict[str, Any] | None:
+def restore_value(stub: Any, content: bytes | None) -> dict[str, Any] | None:
     """Rebuilds a large message's value from its stub and the content of its parts. Returns None if the parts
     are gone."""
-    if joined is None:
+    if content is None:
         return None
-    head, _, body = joined.partition(b"\0")
+    head, _, body = content.partition(b"\0")
     return {"key": stub["key"], "head": head.decode(), "body": body}
 
 
-def unseal(value: Any) -> dict[str, Any]:
-    """Returns the arguments of a ``kombu.Message``. Raises ValueError if :func:`seal` did not make the
-    value."""
+def decode_message(value: Any) -> dict[str, Any]:
+    """Returns the arguments of a ``kombu.Message``. Raises ValueError if :func:`build_envelope` did not make
+    the value."""
     try:
         head = loads(value["head"])
         return {
@@ -172,12 +172,12 @@ def unseal(value: Any) -> dict[str, Any]:
         raise ValueError(f"it is not a kombu message ({error!r})") from error
 
 
-def shorter(first: float | None, second: float | None) -> float | None:
+def min_ttl(first: float | None, second: float | None) -> float | None:
     """Returns the shorter of two times to live. None means no limit."""
     return first if second is None else second if first is None else min(first, second)
 
 
-def _whole_number(properties: dict[str, Any], name: str) -> int:
+def _read_int_property(properties: dict[str, Any], name: str) -> int:
     value = properties.get(name, 0)
     try:
         return int(value)
@@ -185,16 +185,16 @@ def _whole_number(properties: dict[str, Any], name: str) -> int:
         raise ValueError(f"the message's {name} is {value!r}; set it to a whole number") from None
 
 
-def time_of(header: object) -> datetime | None:
+def parse_time(header: object) -> datetime | None:
     """Parses a header as an ISO time, or returns None if it is not one. Like a Celery worker, this treats a
     time without a zone as UTC."""
     try:
-        at = datetime.fromisoformat(header) if isinstance(header, str) else None
+        moment = datetime.fromisoformat(header) if isinstance(header, str) else None
     except ValueError:
         return None
-    return at.replace(tzinfo=UTC) if at is not None and at.tzinfo is None else at
+    return moment.replace(tzinfo=UTC) if moment is not None and moment.tzinfo is None else moment
 
 
 def _seconds_until(header: object) -> float | None:
-    at = time_of(header)
-    return None if at is None else at.timestamp() - time.time()
+    moment = parse_time(header)
+    return None if moment is None else moment.timestamp() - time.time()

@@ -61,7 +61,10 @@ class Inbox:
         with self.changed:
             if not self._backlog():
                 return False
-            source = max((each for each in self.sources if each.backlog()), key=lambda each: each.is_urgent)
+            source = max(
+                (candidate for candidate in self.sources if candidate.backlog()),
+                key=lambda candidate: candidate.is_urgent,
+            )
             self.sources.remove(source)
             self.sources.append(source)
             deliver = source.pop()
@@ -103,5 +106,5 @@ class Inbox:
         if sockets is not None:
             if not is_forked and sockets[0].fileno() in self._hub.readers:
                 self._hub.remove_reader(sockets[0].fileno())
-            for each in sockets:
-                each.close()
+            for sock in sockets:
+                sock.close()

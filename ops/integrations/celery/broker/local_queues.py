@@ -16,9 +16,9 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
-from quorate.ops.integrations.celery.broker.envelopes import Envelope, shorter
+from quorate.ops.integrations.celery.broker.envelopes import Envelope, min_ttl
 from quorate.ops.integrations.celery.broker.inbox import Inbox
-from quorate.ops.integrations.celery.broker.topology import Topology, matches
+from quorate.ops.integrations.celery.broker.topology import Topology, binding_matches
 from quorate.primitives.handles.watch import Event
 from quorate.router.blocking.handles_generated import Client, Log
 from quorate.router.blocking.remote import Watch
@@ -90,8 +90,8 @@ class LocalQueue:
         """The queue's bindings, as (exchange, routing key) pairs."""
         self._inbox: Final = inbox
         self._ttl: Final = ttl
-        self._length: Final = LENGTH_MAX if length is None else length
-        self._may_overflow = length is not None
+        self._max_length: Final = LENGTH_MAX if length is None else length
+        self._is_overflow_known = length is not None
         """Whether the user already knows that overflow drops messages, from setting ``x-max-length`` or from
         a logged warning."""
         self._by_priority: Final[dict[int, deque[LocalDelivery]]] = {}
@@ -112,14 +112,16 @@ class LocalQueue:
     def put(self, entry: dict[str, Any]) -> None:
         """Adds a message, given as an entry of an exchange's log. Drops the oldest message of the lowest
         priority if the queue is full."""
-        ttl = shorter(self._ttl, entry["ttl"])
+        ttl = min_ttl(self._ttl, entry["ttl"])
         delivery = LocalDelivery(self, entry, math.inf if ttl is None else time.monotonic() + ttl)
         self._by_priority.setdefault(entry["priority"], deque()).append(delivery)
-        if len(self) > self._length:
+        if len(self) > self._max_length:
             self._pop(min(self._by_priority))
-            if not self._may_overflow:
-                self._may_overflow = True
-                logger.warning("the queue %r has %d messages and drops its oldest", self.name, self._length)
+            if not self._is_overflow_known:
+                self._is_overflow_known = True
+                logger.warning(
+                    "the queue %r has %d messages and drops its oldest", self.name, self._max_length
+                )
         self._inbox.wake()
 
     def put_back(self, delivery: LocalDelivery) -> None:
@@ -158,8 +160,8 @@ class LocalQueues:
 
     def add(self, queue: LocalQueue) -> None:
         """Adds a queue. It also gets the messages that are sent to its name without an exchange."""
-        self._follow("", "direct")
-        self._topology.use(queue.name, is_local=True)
+        self._watch_exchange("", "direct")
+        self._topology.register_user(queue.name, is_local=True)
         with self._inbox.changed:
             queue.bindings.add(("", queue.name))
             self.by_name[queue.name] = queue
@@ -168,19 +170,19 @@ class LocalQueues:
         """Binds a queue to an exchange. The queue gets all matching messages that are published after this
         call."""
         if (exchange, key) not in queue.bindings:
-            self._follow(exchange, self._topology.type_of(exchange))
-            self._topology.open_log(exchange)
+            self._watch_exchange(exchange, self._topology.type_of(exchange))
+            self._topology.enable_log(exchange)
             with self._inbox.changed:
                 queue.bindings.add((exchange, key))
 
-    def _follow(self, exchange: str, kind: str) -> None:
+    def _watch_exchange(self, exchange: str, kind: str) -> None:
         if exchange not in self._watches:
             log = self._topology.log(exchange)
             limit_log(log, self._timeout)
             watch = log.watch(timeout=self._timeout)
-            feeding = self._client.submit(watch.each, partial(self._distribute, exchange, kind))
-            self._watches[exchange] = watch, feeding
-            feeding.add_done_callback(partial(self._ended, exchange))
+            feed_future = self._client.submit(watch.each, partial(self._distribute, exchange, kind))
+            self._watches[exchange] = watch, feed_future
+            feed_future.add_done_callback(partial(self._on_watch_ended, exchange))
 
     def _distribute(self, exchange: str, kind: str, event: Event) -> None:
         entry: Any = event.value
@@ -191,12 +193,15 @@ class LocalQueues:
             return
         with self._inbox.changed:
             for queue in self.by_name.values():
-                if any(of == exchange and matches(kind, key, entry["key"]) for of, key in queue.bindings):
+                if any(
+                    bound_exchange == exchange and binding_matches(kind, key, entry["key"])
+                    for bound_exchange, key in queue.bindings
+                ):
                     queue.put(entry)
 
-    def _ended(self, exchange: str, feeding: Future[None]) -> None:
-        if not feeding.cancelled():
-            reason = feeding.exception() or "the client is closed"
+    def _on_watch_ended(self, exchange: str, feed_future: Future[None]) -> None:
+        if not feed_future.cancelled():
+            reason = feed_future.exception() or "the client is closed"
             self._inbox.fail(BrokerUnavailable(f"the watch of the exchange {exchange!r} has ended: {reason}"))
 
     def unbind(self, queue: LocalQueue, exchange: str, key: str) -> None:
@@ -213,10 +218,10 @@ class LocalQueues:
             return queue.clear()
 
     def _close_unused_watches(self) -> None:
-        bound = {exchange for queue in self.by_name.values() for exchange, _ in queue.bindings}
-        for exchange in self._watches.keys() - bound:
-            watch, feeding = self._watches.pop(exchange)
-            feeding.cancel()
+        bound_exchanges = {exchange for queue in self.by_name.values() for exchange, _ in queue.bindings}
+        for exchange in self._watches.keys() - bound_exchanges:
+            watch, feed_future = self._watches.pop(exchange)
+            feed_future.cancel()
             watch.close()
 
     def close(self) -> None:

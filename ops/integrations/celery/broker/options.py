@@ -11,7 +11,7 @@ from typing import Any, Final
 from quorate.ops.integrations.clients import CLIENT_OPTIONS
 from quorate.ops.integrations.outages import default_timeout
 
-_OF_KOMBU: Final = (
+_KOMBU_OPTIONS: Final = (
     "callback",
     "connect_retries_timeout",
     "errback",
@@ -21,7 +21,7 @@ _OF_KOMBU: Final = (
     "max_retries",
 )
 """The transport options that kombu itself reads."""
-_WITHOUT_EFFECT: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
+_IGNORED_OPTIONS: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
 """Options of other brokers that are accepted and ignored. Quorate always confirms publishes, pushes messages
 instead of polling, and uses sessions instead of a visibility timeout."""
 
@@ -52,37 +52,43 @@ class Options:
 
     def __post_init__(self) -> None:
         if not isinstance(self.prefix, str) or not self.prefix.isprintable():
-            raise _invalid("prefix", self.prefix, "printable text, such as 'celery/'")
+            raise _invalid_option_error("prefix", self.prefix, "printable text, such as 'celery/'")
         if not _is_seconds(self.call_timeout) or not self.call_timeout:
-            raise _invalid("call_timeout", self.call_timeout, "a number of seconds above 0")
+            raise _invalid_option_error("call_timeout", self.call_timeout, "a number of seconds above 0")
         if not _is_seconds(self.eta_lead):
-            raise _invalid("eta_lead", self.eta_lead, "a number of seconds from 0")
+            raise _invalid_option_error("eta_lead", self.eta_lead, "a number of seconds from 0")
         if self.attempts is not None and (type(self.attempts) is not int or self.attempts < 1):
-            raise _invalid("attempts", self.attempts, "a whole number from 1, or None")
+            raise _invalid_option_error("attempts", self.attempts, "a whole number from 1, or None")
 
 
 def _is_seconds(value: object) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < math.inf
 
 
-def _invalid(name: str, value: object, wanted: str) -> ValueError:
+def _invalid_option_error(name: str, value: object, wanted: str) -> ValueError:
     return ValueError(f"the transport option {name!r} is {value!r}; set it to {wanted}")
 
 
-def read_options(given: Mapping[str, Any]) -> Options:
+def read_options(transport_options: Mapping[str, Any]) -> Options:
     """Returns the broker's options. Raises ValueError for an unknown name or an invalid value."""
-    own = [field.name for field in fields(Options) if not field.name.startswith("_")]
-    known = [*own, *CLIENT_OPTIONS]
-    for name in given:
-        if name not in (*known, *_OF_KOMBU, *_WITHOUT_EFFECT):
-            similar = get_close_matches(str(name), [*known, *_OF_KOMBU], n=1)
-            remedy = f"did you mean {similar[0]!r}?" if similar else f"remove it, or use {', '.join(known)}"
+    broker_names = [field.name for field in fields(Options) if not field.name.startswith("_")]
+    known_names = [*broker_names, *CLIENT_OPTIONS]
+    for name in transport_options:
+        if name not in (*known_names, *_KOMBU_OPTIONS, *_IGNORED_OPTIONS):
+            similar = get_close_matches(str(name), [*known_names, *_KOMBU_OPTIONS], n=1)
+            remedy = (
+                f"did you mean {similar[0]!r}?" if similar else f"remove it, or use {', '.join(known_names)}"
+            )
             raise ValueError(f"Quorate has no transport option {name!r}; {remedy}")
-    keys = given.get("together", {})
+    keys = transport_options.get("together", {})
     if not isinstance(keys, Mapping) or not all(isinstance(x, str) and x for x in (*keys, *keys.values())):
-        raise _invalid("together", keys, "a dict of queues and their keys, such as {'shipping': 'shop'}")
-    chosen = {name: given[name] for name in own if name in given} | {"together": (*keys.items(),)}
-    return Options(**chosen, _has_timeout="call_timeout" in given)
+        raise _invalid_option_error(
+            "together", keys, "a dict of queues and their keys, such as {'shipping': 'shop'}"
+        )
+    values = {name: transport_options[name] for name in broker_names if name in transport_options} | {
+        "together": (*keys.items(),)
+    }
+    return Options(**values, _has_timeout="call_timeout" in transport_options)
 
 
 def read_url(client: Any) -> str:

@@ -10,14 +10,18 @@ from typing import Any, Final
 from amqp.exceptions import ChannelError
 
 from quorate.ops.integrations.celery.broker.calls import logger
-from quorate.ops.integrations.celery.broker.delayed import Delayed, revoked_copy, revoked_ids
+from quorate.ops.integrations.celery.broker.delayed import (
+    DelayedTaskIndex,
+    make_revoked_copy,
+    parse_revoked_ids,
+)
 from quorate.ops.integrations.celery.broker.envelopes import (
     Envelope,
+    build_envelope,
+    decode_message,
     reference_in,
-    restored,
-    seal,
+    restore_value,
     task_fields,
-    unseal,
 )
 from quorate.ops.integrations.celery.broker.local_queues import log_entry
 from quorate.ops.integrations.celery.broker.options import Options
@@ -30,7 +34,7 @@ from quorate.primitives.handles.steps import step
 from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client
 
-LOCAL_SECONDS: Final = 300.0
+LOCAL_PARTS_TTL_SECONDS: Final = 300.0
 """Seconds for which the parts of a large message for local queues are kept. Celery's commands and replies
 expire after the same time."""
 
@@ -38,15 +42,15 @@ Submission = tuple[str, dict[str, Any], dict[str, Any]]
 """The name of a work queue, a value, and the options of ``submit``."""
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     withheld: list[Submission] | None = None
 
 
-_thread: Final = _Thread()
+_thread: Final = _ThreadState()
 
 
 @contextmanager
-def withheld() -> Iterator[list[Submission]]:
+def withhold_messages() -> Iterator[list[Submission]]:
     """Collects the messages that the block publishes to shared queues, instead of submitting them."""
     submissions: list[Submission] = []
     _thread.withheld = submissions
@@ -60,7 +64,7 @@ class Publisher:
     """The sending side of a connection. ``timeout`` is for each call to the cluster."""
 
     def __init__(
-        self, client: Client, topology: Topology, parts: Parts, delayed: Delayed, options: Options
+        self, client: Client, topology: Topology, parts: Parts, delayed: DelayedTaskIndex, options: Options
     ) -> None:
         self._client: Final = client
         self._topology: Final = topology
@@ -72,14 +76,16 @@ class Publisher:
         self, message: dict[str, Any], exchange: str, key: str, *, mandatory: bool, timeout: float
     ) -> None:
         """Publishes a message, and returns when a majority of each queue's replicas has it on disk."""
-        envelope = seal(message, exchange, key, self._options.eta_lead)
-        if ids := revoked_ids(message, exchange):
+        envelope = build_envelope(message, exchange, key, self._options.eta_lead)
+        if ids := parse_revoked_ids(message, exchange):
             self._revoke(ids, timeout)
         route = self._topology.route(exchange, key)
         if mandatory and not route.queues and not route.to_log:
             raise ChannelError(f"no queue is bound to {exchange!r} for the key {key!r}; bind one first")
         if _thread.withheld is not None and route.queues:
-            _thread.withheld += [self._withhold(queue, envelope, ttl) for queue, ttl in route.queues.items()]
+            _thread.withheld += [
+                self._build_submission(queue, envelope, ttl) for queue, ttl in route.queues.items()
+            ]
             self._delayed.note(envelope, dict.fromkeys(route.queues), timeout)
             return
         numbers = {queue: self._submit(queue, envelope, ttl, timeout) for queue, ttl in route.queues.items()}
@@ -87,8 +93,10 @@ class Publisher:
         if route.to_log:
             value = envelope.value
             if envelope.is_large:
-                reference = self._parts.put_briefly(envelope.joined(), LOCAL_SECONDS, timeout=timeout)
-                value = envelope.stub(reference)
+                reference = self._parts.put_briefly(
+                    envelope.join_head_and_body(), LOCAL_PARTS_TTL_SECONDS, timeout=timeout
+                )
+                value = envelope.make_stub(reference)
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
 
     def move_to_end(self, delivery: SharedDelivery, timeout: float) -> bool:
@@ -96,17 +104,19 @@ class Publisher:
         task is also delayed, so that lower priorities get their turn. The task must not be a large message,
         stored in parts. Returns False if the consumer still has the message. If this raises, the task may
         have moved anyway."""
-        message, queue = unseal(delivery.value), self._topology.queue_of(delivery.queue)
+        message, queue = decode_message(delivery.value), self._topology.queue_of(delivery.queue)
         if not task_fields(message):
             return False
         # Built only to compute the submit options.
-        envelope = seal(message, "", queue, self._options.eta_lead)
+        envelope = build_envelope(message, "", queue, self._options.eta_lead)
         try:
-            options = envelope.options(self._topology.route("", queue).queues.get(queue))
+            options = envelope.submit_options(self._topology.route("", queue).queues.get(queue))
             if options["ttl"] is not None:  # Moving the task would restart its time to live.
                 return False
-            found = self._client.admin("primitive-info", self._topology.name_of(queue), timeout=timeout)
-            if found is None or found["settings"]["attempts"]:  # Moving would reset the attempt count.
+            queue_info = self._client.admin("primitive-info", self._topology.name_of(queue), timeout=timeout)
+            if (
+                queue_info is None or queue_info["settings"]["attempts"]
+            ):  # Moving would reset the attempt count.
                 return False
             deliveries = delivery.earlier_deliveries
             options["delay"] = max(options["delay"], backoff_ms(deliveries) / 1000)
@@ -120,19 +130,21 @@ class Publisher:
         self._delayed.note(envelope, {queue: number}, timeout)
         return True
 
-    def _withhold(self, queue: str, envelope: Envelope, queue_ttl: float | None) -> Submission:
+    def _build_submission(self, queue: str, envelope: Envelope, queue_ttl: float | None) -> Submission:
         if envelope.is_large:
             raise TooLarge("a message in a transaction can have 1 MiB; store the data, and send its name")
-        return self._topology.name_of(queue), envelope.value, envelope.options(queue_ttl)
+        return self._topology.name_of(queue), envelope.value, envelope.submit_options(queue_ttl)
 
     def _submit(self, queue: str, envelope: Envelope, queue_ttl: float | None, timeout: float) -> int:
-        tasks, options = self._topology.work_queue(queue), envelope.options(queue_ttl)
+        tasks, options = self._topology.work_queue(queue), envelope.submit_options(queue_ttl)
         if not envelope.is_large:
             return tasks.submit(envelope.value, **options, timeout=timeout)
         owner: Owner = {"queue": self._topology.name_of(queue)}
         ttl = options["ttl"] if self._options.attempts is None else None  # A dead letter does not expire.
-        with self._parts.stored(envelope.joined(), owner, ttl, timeout=timeout) as reference:
-            number = owner["task"] = tasks.submit(envelope.stub(reference), **options, timeout=timeout)
+        with self._parts.store_for_owner(
+            envelope.join_head_and_body(), owner, ttl, timeout=timeout
+        ) as reference:
+            number = owner["task"] = tasks.submit(envelope.make_stub(reference), **options, timeout=timeout)
         return number
 
     def _revoke(self, ids: list[Any], timeout: float) -> None:
@@ -140,13 +152,13 @@ class Publisher:
         once. The worker then stores the task's state and notifies its chord, as for any task that it knows to
         be revoked."""
         for queue, values in self._delayed.remove(ids, timeout):
-            small = []
+            small_values = []
             for value in values:
                 if reference := reference_in(value):
-                    value = restored(value, self._parts.read(reference, timeout=timeout))
+                    value = restore_value(value, self._parts.read(reference, timeout=timeout))
                     self._parts.discard(reference, timeout=timeout)
-                if value is not None and (copy := revoked_copy(value)).is_large:
+                if value is not None and (copy := make_revoked_copy(value)).is_large:
                     self._submit(queue, copy, None, timeout)
                 elif value is not None:
-                    small.append(copy.value)
-            self._topology.work_queue(queue).submit_many(small, timeout=timeout)
+                    small_values.append(copy.value)
+            self._topology.work_queue(queue).submit_many(small_values, timeout=timeout)

@@ -14,24 +14,24 @@ from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logg
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, reference_in
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.clients import is_replaced
-from quorate.ops.integrations.outages import TRANSIENT, persist
+from quorate.ops.integrations.outages import TRANSIENT, retry_in_background
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
 from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client, Task, WorkQueue
-from quorate.router.blocking.waits import reached
+from quorate.router.blocking.waits import wait_interruptibly
 
 BATCH_MAX: Final = 100
 """The most tasks that one call takes or completes."""
 
-TURNS_MAX: Final = 3
+DELIVERIES_BEFORE_MOVE: Final = 3
 """A Celery task that was delivered this many times is moved to the end of its queue."""
 REDELIVERED: Final = "redelivered"
 """The name of a field in the value of a task that was moved to the end of its queue, which resets its attempt
 count. The field holds the number of earlier deliveries. Release 1.1 writes True, and older releases ignore
 the field."""
 
-_late: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
+_late_acks: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
 """The most recent tasks that this process acknowledged after losing them, as (queue, number, task id). The
 process may receive them again before they are removed."""
 
@@ -39,7 +39,7 @@ Completion = tuple[Task, Callable[[], object] | None]
 """A task, and what to call when the cluster has answered."""
 
 
-class Outcomes:
+class OutcomeReporter:
     """Reports a connection's acknowledgements, rejections and requeues to the cluster in the background, so
     that the consumer does not wait."""
 
@@ -48,7 +48,7 @@ class Outcomes:
         self._changed: Final = inbox.changed
         self._parts: Final = parts
         self.has_dead_letters: Final = has_dead_letters
-        self._completed: Final[dict[WorkQueue, list[Completion]]] = {}
+        self._next_batches: Final[dict[WorkQueue, list[Completion]]] = {}
         """For each queue with a batch in progress: the tasks of the next batch."""
         self.open = 0
         """The number of tasks whose outcome the cluster has not confirmed."""
@@ -58,45 +58,47 @@ class Outcomes:
         in progress share the next round trip."""
         with self._changed:
             if task.state not in ("connected", "suspended") and (id := headers_of(task.value).get("id")):
-                _late.append((queue.name, task.id, id))
+                _late_acks.append((queue.name, task.id, id))
             self.open += 1
-            is_idle = queue not in self._completed
-            self._completed.setdefault(queue, []).append((task, then))
+            is_idle = queue not in self._next_batches
+            self._next_batches.setdefault(queue, []).append((task, then))
             if is_idle:
                 self._send_batch(queue)
 
     def _send_batch(self, queue: WorkQueue) -> None:
-        waiting = self._completed[queue]
+        waiting = self._next_batches[queue]
         batch = waiting[:BATCH_MAX]
         del waiting[:BATCH_MAX]
         tasks = [task for task, _ in batch]
-        persist(self._client, partial(self._batch_sent, queue, batch), queue.complete_many, tasks)
+        retry_in_background(
+            self._client, partial(self._on_batch_sent, queue, batch), queue.complete_many, tasks
+        )
 
-    def _batch_sent(self, queue: WorkQueue, batch: list[Completion], results: list[bool] | None) -> None:
+    def _on_batch_sent(self, queue: WorkQueue, batch: list[Completion], results: list[bool] | None) -> None:
         unfinished = []
-        for (task, then), is_completed in zip(batch, results or [False] * len(batch), strict=True):
+        for (task, on_done), is_completed in zip(batch, results or [False] * len(batch), strict=True):
             if not is_completed or reference_in(task.value):
                 unfinished.append((task, is_completed))
-            if then is not None:
-                then()
+            if on_done is not None:
+                on_done()
         if unfinished:
-            threading.Thread(target=self._finish, args=(queue, unfinished), daemon=True).start()
+            threading.Thread(target=self._clean_up, args=(queue, unfinished), daemon=True).start()
         with self._changed:
-            if self._completed[queue]:
+            if self._next_batches[queue]:
                 self._send_batch(queue)
             else:
-                del self._completed[queue]
-            self._confirmed(len(batch) - len(unfinished))
+                del self._next_batches[queue]
+            self._on_confirmed(len(batch) - len(unfinished))
 
-    def _finish(self, queue: WorkQueue, tasks: list[tuple[Task, bool]]) -> None:
+    def _clean_up(self, queue: WorkQueue, tasks: list[tuple[Task, bool]]) -> None:
         """Removes the stored parts of large messages. Also removes messages that were acknowledged after
         their session was lost. Otherwise a task that always makes its worker lose the session, by holding the
         GIL, would rerun forever."""
         try:
             for task, is_completed in tasks:
-                found = None if is_completed else queue.get(task.id)
+                queued_task = None if is_completed else queue.get(task.id)
                 # A recreated queue reuses task numbers, so compare the values.
-                if found is not None and found.value == task.value:
+                if queued_task is not None and queued_task.value == task.value:
                     logger.warning(
                         "a message of %r was acknowledged after its session was lost, and may have been"
                         " delivered again; raise the transport option 'session_timeout'",
@@ -108,7 +110,7 @@ class Outcomes:
             if not is_replaced(self._client):  # If the cluster was replaced, the messages are gone with it.
                 logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
         finally:
-            self._confirmed(len(tasks))
+            self._on_confirmed(len(tasks))
 
     def fail(self, task: Task, retry_in: float | None) -> None:
         """Marks the task's current attempt as failed; see ``Task.fail``."""
@@ -121,9 +123,9 @@ class Outcomes:
     def _send(self, method: Any, *arguments: Any) -> None:
         with self._changed:
             self.open += 1
-            persist(self._client, lambda _: self._confirmed(1), method, *arguments)
+            retry_in_background(self._client, lambda _: self._on_confirmed(1), method, *arguments)
 
-    def _confirmed(self, count: int) -> None:
+    def _on_confirmed(self, count: int) -> None:
         with self._changed:
             self.open -= count
             if not self.open:
@@ -136,7 +138,7 @@ class Outcomes:
             with self._changed:
                 return self._changed.wait_for(lambda: not self.open, seconds)
 
-        if not reached(are_confirmed, timeout):
+        if not wait_interruptibly(are_confirmed, timeout):
             raise BrokerUnavailable(
                 f"the cluster did not confirm the end of messages ({self.open}) within {timeout:g} s;"
                 " they may be delivered again"
@@ -147,7 +149,7 @@ class Outcomes:
 class SharedDelivery:
     """A message that this process holds under its session."""
 
-    outcomes: Outcomes
+    outcomes: OutcomeReporter
     queue: WorkQueue
     task: Task
 
@@ -168,10 +170,10 @@ class SharedDelivery:
         return self.task.attempt - 1 + (before if isinstance(before, int) else 0)
 
     @property
-    def has_had_its_turns(self) -> bool:
+    def is_stuck_at_head(self) -> bool:
         """Whether the message keeps returning to the head of its queue, with no attempt limit to stop
         that."""
-        return self.task.attempt > TURNS_MAX and not self.outcomes.has_dead_letters
+        return self.task.attempt > DELIVERIES_BEFORE_MOVE and not self.outcomes.has_dead_letters
 
     @property
     def is_lost(self) -> bool:
@@ -181,7 +183,10 @@ class SharedDelivery:
     @property
     def is_repetition(self) -> bool:
         """Whether this process has already acknowledged the message, after losing it."""
-        return bool(_late) and (self.queue.name, self.task.id, headers_of(self.value).get("id")) in _late
+        return (
+            bool(_late_acks)
+            and (self.queue.name, self.task.id, headers_of(self.value).get("id")) in _late_acks
+        )
 
     def acknowledge(self, then: Callable[[], object] | None = None) -> None:
         """Removes the message from its queue. Calls ``then`` when the cluster has answered."""
@@ -221,7 +226,7 @@ class Prefetcher:
 
     is_urgent = False
 
-    def __init__(self, client: Client, inbox: Inbox, outcomes: Outcomes, queue: WorkQueue) -> None:
+    def __init__(self, client: Client, inbox: Inbox, outcomes: OutcomeReporter, queue: WorkQueue) -> None:
         self._client: Final = client
         self._inbox: Final = inbox
         self._outcomes: Final = outcomes
@@ -253,53 +258,53 @@ class Prefetcher:
         to the queue. With ``share``, prefetches only that many."""
         self._room = BATCH_MAX if room is None else room
         self._share = self._room if share is None else share
-        self._adjust()
+        self._adjust_prefetch()
 
     def pause(self) -> None:
         """Gives undelivered messages back to the queue, and takes no more until :meth:`resume`."""
         self._is_paused = True
         if self._call is not None and self._call.cancel():
             self._call = None
-        self._adjust()
-        self._give_up_place()
+        self._adjust_prefetch()
+        self._release_reservation()
 
     def resume(self) -> None:
         """Resumes prefetching after :meth:`pause`. Does nothing if not paused."""
         if self._is_paused:
             self._is_paused = False
-            self._adjust()
+            self._adjust_prefetch()
 
-    def _give_up_place(self) -> None:
+    def _release_reservation(self) -> None:
         if self.is_passed_over:
             self.is_passed_over = False
             if self.refill is not None:
                 self.refill()
 
-    def _adjust(self) -> None:
+    def _adjust_prefetch(self) -> None:
         room = 0 if self._is_paused else max(self._room, 0)
         while len(self._taken) > room:
             self._outcomes.release(self._taken.pop())
             self.is_passed_over |= not room and self._call is None and not self._is_paused
-        wanted = min(min(room, self._share) - len(self._taken), BATCH_MAX)
-        if wanted > 0 and self._call is None:
+        wanted_count = min(min(room, self._share) - len(self._taken), BATCH_MAX)
+        if wanted_count > 0 and self._call is None:
             try:
                 if self.is_passed_over:
                     self._call = self._client.submit(self._queue.try_take)
                 else:
-                    self._call = self._client.submit(self._queue.take_many, wanted)
+                    self._call = self._client.submit(self._queue.take_many, wanted_count)
             except ClientClosed as error:
                 self._inbox.fail(BrokerUnavailable(str(error)))
             else:
-                self._call.add_done_callback(self._arrived)
+                self._call.add_done_callback(self._on_take_done)
 
-    def _arrived(self, call: Future[Any]) -> None:
+    def _on_take_done(self, call: Future[Any]) -> None:
         if call.cancelled():
             return
         with self._inbox.changed:
             self._call = None
             error = call.exception()
             if error is None and call.result() is None:
-                self._give_up_place()
+                self._release_reservation()
             elif error is None:
                 taken = call.result()
                 self._taken.extend(taken if isinstance(taken, list) else [taken])
@@ -309,7 +314,7 @@ class Prefetcher:
                     is_transient = isinstance(error, (*TRANSIENT, Deleted))
                     self._inbox.fail(BrokerUnavailable(str(error)) if is_transient else error)
                 return
-            self._adjust()
+            self._adjust_prefetch()
 
     def close(self) -> None:
         """Gives undelivered messages back to the queue. If the pending call can no longer be cancelled, its

@@ -28,10 +28,10 @@ from amqp.exceptions import NotFound, PreconditionFailed
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
-from quorate.ops.integrations.outages import Outage, outage_of, persist
+from quorate.ops.integrations.outages import Outage, outage_of, retry_in_background
 from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.process_local import ProcessLocal
-from quorate.primitives.wire.together import full_name, split_name
+from quorate.primitives.wire.together import make_full_name, split_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
 EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
@@ -52,7 +52,7 @@ class Route:
     """Whether the message also goes to the exchange's log, which feeds local queues."""
 
 
-def matches(kind: str, pattern: str, key: str) -> bool:
+def binding_matches(kind: str, pattern: str, key: str) -> bool:
     """Whether a binding with ``pattern`` gets messages with ``key`` from an exchange of this type. In a
     topic, ``*`` stands for one word and ``#`` for any number of words."""
     if kind != "topic":
@@ -84,7 +84,7 @@ def broker_outage(client: Client, options: Options) -> Outage:
     return outage_of(client, f"{options.prefix}topology")
 
 
-def _path(*parts: str) -> str:
+def _make_key(*parts: str) -> str:
     return "/".join(quote(part, safe="@#*") for part in parts)
 
 
@@ -102,10 +102,10 @@ class Topology:
         """The shared queues that this connection has declared. A publish to one of them needs no read."""
         self._handles: Final[dict[str, WorkQueue]] = {}
         """The work queue handle of each shared queue that this connection has declared."""
-        self._uses: Final[dict[str, tuple[str, bool]]] = {}
+        self._registrations: Final[dict[str, tuple[str, bool]]] = {}
         """By queue: the map key and value of the entry that registers this connection as a user of the
         queue."""
-        self._lives: Final[dict[str, tuple[float, dict[str, bool]]]] = {}
+        self._expiry_rules: Final[dict[str, tuple[float, dict[str, bool]]]] = {}
         """By queue: the arguments of :meth:`make_temporary`."""
 
     def work_queue(self, queue: str) -> WorkQueue:
@@ -115,7 +115,7 @@ class Topology:
 
     def name_of(self, queue: str) -> str:
         """Returns the full name of the work queue that holds a shared queue's messages."""
-        return full_name(dict(self._options.together).get(queue), f"{self._options.prefix}queue/{queue}")
+        return make_full_name(dict(self._options.together).get(queue), f"{self._options.prefix}queue/{queue}")
 
     def queue_of(self, tasks: WorkQueue) -> str:
         """Returns the name of the shared queue whose messages a work queue holds."""
@@ -123,19 +123,19 @@ class Topology:
 
     def queues(self) -> list[str]:
         """Returns the shared queues, also those that have messages and are not declared yet."""
-        return sorted({parts[0] for kind in ("queue", "temporary") for parts, _ in self._below(kind)})
+        return sorted({parts[0] for kind in ("queue", "temporary") for parts, _ in self._entries_under(kind)})
 
     def log(self, exchange: str) -> Log:
         """Returns the log that carries an exchange's messages to local queues."""
         return self._client.log(f"{self._options.prefix}exchange/{exchange}")
 
-    def _below(self, *parts: str) -> Iterator[tuple[list[str], Any]]:
+    def _entries_under(self, *parts: str) -> Iterator[tuple[list[str], Any]]:
         """Yields the entries below a path, each with the remaining parts of its key."""
-        prefix = _path(*parts, "")
+        prefix = _make_key(*parts, "")
         for key, value in self._map.prefix(prefix, timeout=self._options.timeout):
             yield [unquote(part) for part in str(key).removeprefix(prefix).split("/")], value
 
-    def _set(self, key: str, value: Any) -> bool:
+    def _put_if_changed(self, key: str, value: Any) -> bool:
         """Writes the value only if the entry differs, since most declarations are repeats. Returns whether it
         wrote."""
         entry = self._map.entry(key, timeout=self._options.timeout)
@@ -145,7 +145,7 @@ class Topology:
         return True
 
     def _remove(self, *parts: str) -> None:
-        self._map.remove(_path(*parts), timeout=self._options.timeout)
+        self._map.remove(_make_key(*parts), timeout=self._options.timeout)
 
     # --- Exchanges and bindings -----------------------------------------------------------------------
 
@@ -155,25 +155,25 @@ class Topology:
             raise ValueError(f"the exchange {exchange!r} has the type {kind!r}; use direct, topic or fanout")
         if exchange not in self._exchanges:
             self._create_exchange(exchange, kind)
-        if (found := self.type_of(exchange)) != kind:
+        if (actual_kind := self.type_of(exchange)) != kind:
             self._exchanges.pop(exchange, None)  # The user may delete the exchange and try again.
             raise PreconditionFailed(
-                f"the exchange {exchange!r} has the type {found!r}, not {kind!r}; delete it, or use another"
+                f"the exchange {exchange!r} has the type {actual_kind!r}, not {kind!r}; delete it, or use another"
                 " name"
             )
         self._exchanges.setdefault(exchange, (kind, set()))
 
     def _create_exchange(self, exchange: str, kind: str) -> None:
-        key = _path("exchange", exchange, "type")
+        key = _make_key("exchange", exchange, "type")
         if self._map.get(key, timeout=self._options.timeout) is None:
             self._map.put_if_absent(key, kind, timeout=self._options.timeout)
 
     def _declare_again(self, exchange: str) -> None:
         """Repeats this connection's declarations of an exchange and its bindings, after a deletion or a
         restore from backup. kombu does not do that itself."""
-        kind, bound = self._exchanges[exchange]
+        kind, bindings = self._exchanges[exchange]
         self._create_exchange(exchange, kind)
-        for key, queue in list(bound):
+        for key, queue in list(bindings):
             if queue in self._declared:
                 self.bind(exchange, key, queue)
 
@@ -181,21 +181,23 @@ class Topology:
         """Returns an exchange's type. Raises NotFound."""
         if exchange in self._exchanges:
             return self._exchanges[exchange][0]
-        kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._options.timeout)
+        kind = self._map.get(_make_key("exchange", exchange, "type"), timeout=self._options.timeout)
         if kind is None:
-            raise _no_exchange(exchange)
+            raise _no_exchange_error(exchange)
         return str(kind)
 
     def delete_exchange(self, exchange: str) -> None:
         """Removes an exchange and its bindings."""
         self._exchanges.pop(exchange, None)
-        for parts, _ in list(self._below("exchange", exchange)):
+        for parts, _ in list(self._entries_under("exchange", exchange)):
             self._remove("exchange", exchange, *parts)
 
     def bind(self, exchange: str, key: str, queue: str) -> None:
         """Binds a shared queue. Raises NotFound."""
         self.type_of(exchange)
-        self._set(_path("exchange", exchange, "binding", key, queue), self.require_queue(queue))
+        self._put_if_changed(
+            _make_key("exchange", exchange, "binding", key, queue), self.require_queue(queue)
+        )
         if exchange in self._exchanges:
             self._exchanges[exchange][1].add((key, queue))
 
@@ -206,60 +208,66 @@ class Topology:
 
     def bindings(self) -> list[tuple[str, str, str]]:
         """Returns the exchange, the key and the queue of each binding of a shared queue."""
-        return [(parts[0], parts[2], parts[3]) for parts, _ in self._below("exchange") if len(parts) == 4]
+        return [
+            (parts[0], parts[2], parts[3]) for parts, _ in self._entries_under("exchange") if len(parts) == 4
+        ]
 
-    def open_log(self, exchange: str) -> None:
+    def enable_log(self, exchange: str) -> None:
         """Makes publishers append the exchange's messages to its log."""
-        self._set(_path("exchange", exchange, "log"), True)
+        self._put_if_changed(_make_key("exchange", exchange, "log"), True)
 
     def route(self, exchange: str, key: str) -> Route:
         """Returns where a message goes. Raises NotFound for an exchange that was not declared."""
         if not exchange:
             return self._route_by_name(key)
-        rows = {tuple(parts): value for parts, value in self._below("exchange", exchange)}
+        rows = {tuple(parts): value for parts, value in self._entries_under("exchange", exchange)}
         kind, to_log = rows.pop(("type",), None), rows.pop(("log",), False)
         if kind is None:
             if exchange not in self._exchanges:
-                raise _no_exchange(exchange)
+                raise _no_exchange_error(exchange)
             self._declare_again(exchange)
             return self.route(exchange, key)
-        queues = {queue: ttl for (_, pattern, queue), ttl in rows.items() if matches(kind, pattern, key)}
-        for queue in self._deserted(queues.keys() - self._declared.keys()):
+        queues = {
+            queue: ttl for (_, pattern, queue), ttl in rows.items() if binding_matches(kind, pattern, key)
+        }
+        for queue in self._find_abandoned(queues.keys() - self._declared.keys()):
             del queues[queue]
         return Route(queues, to_log)
 
-    def _deserted(self, queues: set[str]) -> list[str]:
+    def _find_abandoned(self, queues: set[str]) -> list[str]:
         """Returns the given queues that have ``auto_delete`` and no consumers left."""
-        names: dict[Any, str] = {_path("temporary", queue): queue for queue in queues}
-        lives: dict[Any, Any] = self._map.get_many(names, timeout=self._options.timeout) if names else {}
-        needy = [names[key] for key, life in lives.items() if life.get("needs_user")]
-        return [queue for queue in needy if not list(self._below("user", queue))]
+        names: dict[Any, str] = {_make_key("temporary", queue): queue for queue in queues}
+        expiry_rules: dict[Any, Any] = (
+            self._map.get_many(names, timeout=self._options.timeout) if names else {}
+        )
+        auto_delete_queues = [names[key] for key, rule in expiry_rules.items() if rule.get("needs_user")]
+        return [queue for queue in auto_delete_queues if not list(self._entries_under("user", queue))]
 
     def _route_by_name(self, queue: str) -> Route:
         if queue in self._declared:
             return Route({queue: self._declared[queue]["ttl"]})
-        if (settings := self._settings(queue)) is not None:
+        if (settings := self._read_settings(queue)) is not None:
             return Route({queue: settings["ttl"]})
-        if any(is_local for _, is_local in self._below("user", queue)):
+        if any(is_local for _, is_local in self._entries_under("user", queue)):
             return Route(to_log=True)
         if not queue:
             return Route()
         # RabbitMQ drops a message for an undeclared queue. Here it waits for a consumer that starts later,
         # but not forever: it may be a reply to a process that has exited.
-        self._start_life(queue, REPLY_SECONDS if is_reply_queue(queue) else UNDECLARED_SECONDS)
+        self._store_expiry_rule(queue, REPLY_SECONDS if is_reply_queue(queue) else UNDECLARED_SECONDS)
         return Route({queue: None})
 
     # --- Shared queues --------------------------------------------------------------------------------
 
-    def _settings(self, queue: str) -> Any:
-        return self._map.get(_path("queue", queue), timeout=self._options.timeout)
+    def _read_settings(self, queue: str) -> Any:
+        return self._map.get(_make_key("queue", queue), timeout=self._options.timeout)
 
     def declare_queue(self, queue: str, ttl: float | None, *, is_temporary: bool) -> None:
         """Creates a shared queue, or changes its settings. ``ttl`` is the time to live of its messages."""
         settings = {"ttl": ttl, "temporary": is_temporary}
         if self._declared.get(queue) != settings:
             handle = self.work_queue(queue)  # Refuses an invalid name before anything is written.
-            if self._set(_path("queue", queue), settings) and not is_temporary:
+            if self._put_if_changed(_make_key("queue", queue), settings) and not is_temporary:
                 self._remove("temporary", queue)
             self._handles[queue], self._declared[queue] = handle, settings
 
@@ -273,24 +281,24 @@ class Topology:
 
     def adopt_queue(self, queue: str) -> None:
         """Creates a shared queue for a consumer that does not declare it, so that no sweep removes it."""
-        if queue not in self._declared and self._settings(queue) is None:
+        if queue not in self._declared and self._read_settings(queue) is None:
             self.declare_queue(queue, None, is_temporary=False)
 
     def require_queue(self, queue: str) -> float | None:
         """Returns the time to live of a shared queue's messages. Raises NotFound."""
-        settings = self._settings(queue)
+        settings = self._read_settings(queue)
         if settings is None:
             if queue not in self._declared:
                 raise NotFound(f"there is no queue {queue!r}; declare it first")
             settings = self._declared[queue]  # Another process has deleted the queue in the meantime.
-            self._set(_path("queue", queue), settings)
+            self._put_if_changed(_make_key("queue", queue), settings)
         ttl: float | None = settings["ttl"]
         return ttl
 
     def delete_queue(self, queue: str) -> None:
         """Removes a shared queue with its messages and bindings."""
-        for exchange, key, bound in self.bindings():
-            if bound == queue:
+        for exchange, key, bound_queue in self.bindings():
+            if bound_queue == queue:
                 self.unbind(exchange, key, queue)
         self._remove("queue", queue)
         try:
@@ -304,70 +312,78 @@ class Topology:
 
     # --- Queues that end with their users -------------------------------------------------------------
 
-    def use(self, queue: str, *, is_local: bool) -> None:
+    def register_user(self, queue: str, *, is_local: bool) -> None:
         """Registers this connection as a user of a queue, for as long as the session lives."""
-        if queue not in self._uses:
-            key = _path("user", queue, uuid4().hex)
+        if queue not in self._registrations:
+            key = _make_key("user", queue, uuid4().hex)
             self._map.put(key, is_local, session=True, timeout=self._options.timeout)
-            self._uses[queue] = key, is_local
+            self._registrations[queue] = key, is_local
 
     def stop_using(self, queue: str) -> None:
         """Unregisters this connection as a user of the queue, without waiting for the cluster."""
-        self._lives.pop(queue, None)
-        if use := self._uses.pop(queue, None):
-            self._withdraw(use[0])
+        self._expiry_rules.pop(queue, None)
+        if registration := self._registrations.pop(queue, None):
+            self._remove_in_background(registration[0])
 
-    def _withdraw(self, key: str) -> None:
-        persist(self._client, lambda _: None, self._map.remove, key)
+    def _remove_in_background(self, key: str) -> None:
+        retry_in_background(self._client, lambda _: None, self._map.remove, key)
 
-    def renew_uses(self) -> None:
+    def renew_registrations(self) -> None:
         """Registers this connection again as a user of its queues after a lost session, without waiting for
         the cluster."""
 
-        def renewed(queue: str, use: tuple[str, bool], _: object) -> None:
-            if self._uses.get(queue) != use:  # The connection unregistered in the meantime.
-                self._withdraw(use[0])
+        def on_renewed(queue: str, registration: tuple[str, bool], _: object) -> None:
+            if self._registrations.get(queue) != registration:  # The connection unregistered in the meantime.
+                self._remove_in_background(registration[0])
 
-        for queue, use in list(self._uses.items()):
-            persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
+        for queue, registration in list(self._registrations.items()):
+            retry_in_background(
+                self._client,
+                partial(on_renewed, queue, registration),
+                self._map.put,
+                *registration,
+                session=True,
+            )
 
     def make_temporary(self, queue: str, grace: float, **rules: bool) -> None:
         """Registers as a user of a shared queue, and lets a sweep remove the queue once it has had no user
         for ``grace`` seconds. With ``needs_user``, exchanges skip the queue while it has no user. With
         ``if_empty``, it stays while it has messages. Also runs a sweep, which removes other expired
         queues."""
-        if self._lives.get(queue) != (grace, rules):
-            self.use(queue, is_local=False)
-            self._start_life(queue, grace, **rules)
-            self._lives[queue] = grace, rules
+        if self._expiry_rules.get(queue) != (grace, rules):
+            self.register_user(queue, is_local=False)
+            self._store_expiry_rule(queue, grace, **rules)
+            self._expiry_rules[queue] = grace, rules
             self._sweep()
 
-    def _start_life(self, queue: str, grace: float, **rules: bool) -> None:
-        life: Any = {"grace": grace, "unused": None, **rules}
-        self._map.put(_path("temporary", queue), life, timeout=self._options.timeout)
+    def _store_expiry_rule(self, queue: str, grace: float, **rules: bool) -> None:
+        rule: Any = {"grace": grace, "unused": None, **rules}
+        self._map.put(_make_key("temporary", queue), rule, timeout=self._options.timeout)
 
     def _sweep(self) -> None:
-        lives = {parts[0]: life for parts, life in self._below("temporary")}
-        used = {parts[0] for parts, _ in self._below("user")}
+        expiry_rules = {parts[0]: rule for parts, rule in self._entries_under("temporary")}
+        queues_in_use = {parts[0] for parts, _ in self._entries_under("user")}
         now = time.time()
-        for queue, life in lives.items():
-            key, since = _path("temporary", queue), life["unused"]
-            if queue in used:
-                if since is not None:
-                    self._replace(key, life, {**life, "unused": None})
-            elif since is None:
-                self._replace(key, life, {**life, "unused": now})
-            elif now - since > life["grace"]:
-                settings = self._settings(queue)
+        for queue, rule in expiry_rules.items():
+            key, unused_since = _make_key("temporary", queue), rule["unused"]
+            if queue in queues_in_use:
+                if unused_since is not None:
+                    self._replace(key, rule, {**rule, "unused": None})
+            elif unused_since is None:
+                self._replace(key, rule, {**rule, "unused": now})
+            elif now - unused_since > rule["grace"]:
+                settings = self._read_settings(queue)
                 # Such a queue's settings mark it as permanent, so that sweeps by older releases leave it
                 # alone.
-                if life.get("if_empty"):
-                    if self._is_empty(queue) and self._replace(key, life, life):
+                if rule.get("if_empty"):
+                    if self._is_empty(queue) and self._replace(key, rule, rule):
                         self.delete_queue(queue)
                 elif settings is not None and not settings["temporary"]:  # It was redeclared as permanent.
                     self._remove("temporary", queue)
-                elif self._replace(key, life, life):
-                    logger.info("removing the queue %r, which was unused for %.0f s", queue, now - since)
+                elif self._replace(key, rule, rule):
+                    logger.info(
+                        "removing the queue %r, which was unused for %.0f s", queue, now - unused_since
+                    )
                     self.delete_queue(queue)
 
     def _is_empty(self, queue: str) -> bool:
@@ -380,35 +396,35 @@ class Topology:
         return self._map.compare_and_set(key, old, new, timeout=self._options.timeout)
 
     def close(self) -> None:
-        for queue in list(self._uses):
+        for queue in list(self._registrations):
             self.stop_using(queue)
 
 
-class Keeper(Topology):
+class TopologyKeeper(Topology):
     """A process-wide view of the topology. It removes unused queues, and stays registered as a user of the
     queues that must outlive a connection."""
 
     def __init__(self, client: Client, options: Options) -> None:
         super().__init__(client, options)
-        self.sweeper: Final = Chore(self._keep)
+        self.sweeper: Final = Chore(self._renew_and_sweep)
 
-    def _keep(self) -> None:
-        keys = [key for key, _ in list(self._uses.values())]
+    def _renew_and_sweep(self) -> None:
+        keys = [key for key, _ in list(self._registrations.values())]
         if keys and len(self._map.get_many(keys, timeout=self._options.timeout)) < len(
             keys
         ):  # The session was lost.
-            self.renew_uses()
+            self.renew_registrations()
         self._sweep()
 
 
-_keepers: Final[ProcessLocal[dict[tuple[Client, Options], Keeper]]] = ProcessLocal()
+_keepers: Final[ProcessLocal[dict[tuple[Client, Options], TopologyKeeper]]] = ProcessLocal()
 
 
-def keeper_of(client: Client, options: Options) -> Keeper:
+def keeper_of(client: Client, options: Options) -> TopologyKeeper:
     keepers, key = _keepers.setdefault({}), (client, options)
-    return keepers.get(key) or keepers.setdefault(key, Keeper(client, options))
+    return keepers.get(key) or keepers.setdefault(key, TopologyKeeper(client, options))
 
 
-def _no_exchange(exchange: str) -> Exception:
+def _no_exchange_error(exchange: str) -> Exception:
     error: Exception = NotFound(f"there is no exchange {exchange!r}; declare it first")
     return error

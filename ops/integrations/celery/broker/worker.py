@@ -33,12 +33,12 @@ acknowledgement may have taken effect, so not running the task could lose it."""
 _PAUSE_SECONDS: Final = 0.0003
 _POOL_LIMITS: Final = ("timeout", "soft_timeout")
 _SLOTS: Final = 1 << 16
-_FIELD: Final = "quorate_acknowledgement"
+_DELIVERY_INFO_FIELD: Final = "quorate_acknowledgement"
 
-_process: Final = os.getpid()
+_worker_pid: Final = os.getpid()
 """The pid of the process that imported this module. A pool process that was spawned, not forked, has a
 different value and does not share the worker's memory."""
-_answered: Final = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
+_confirmed_serials: Final = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
 _serials: Final = count(1)
 
 
@@ -48,7 +48,7 @@ def prepare(driver: str) -> None:
     and before it checks whether it can run mingle and gossip."""
     patch_worker(driver)
     signals.task_received.connect(_on_received)
-    signals.task_prerun.connect(_await_answer)
+    signals.task_prerun.connect(_await_confirmation)
     signals.worker_init.connect(_on_init)
 
 
@@ -57,7 +57,7 @@ def _on_init(sender: Any, **_: Any) -> None:
         use_quota_reserve()
 
 
-def _patience(request: Any, pool: Any) -> float:
+def _max_wait_seconds(request: Any, pool: Any) -> float:
     """Returns how long the task may wait for its acknowledgement to be confirmed. The wait counts against the
     task's time limits, so it is at most a tenth of the shortest limit."""
     task, options = request.task, pool.options
@@ -68,16 +68,20 @@ def _patience(request: Any, pool: Any) -> float:
 def _on_received(sender: Any, request: Any, **_: Any) -> None:
     channel = request.message.channel
     if isinstance(channel, Channel):
-        channel.takes_late_acknowledgements = True
+        channel.accepts_late_acks = True
         if not request.task.acks_late:
             serial = next(_serials)
-            request.delivery_info[_FIELD] = _process, serial, _patience(request, sender.pool)
+            request.delivery_info[_DELIVERY_INFO_FIELD] = (
+                _worker_pid,
+                serial,
+                _max_wait_seconds(request, sender.pool),
+            )
             # A reference cycle would keep the body alive.
             on_accepted = partial(_on_accepted, ref(request), serial)
             patch_request(request, "on_accepted", on_accepted)
 
 
-def _on_accepted(reference: ref[Any], serial: int, pid: int, *more: Any) -> None:
+def _on_accepted(reference: ref[Any], serial: int, pid: int, *other_args: Any) -> None:
     request = reference()
     if request is None:
         return
@@ -85,20 +89,20 @@ def _on_accepted(reference: ref[Any], serial: int, pid: int, *more: Any) -> None
     # Raising only stops a task that runs in this process.
     if pid == os.getpid() and not channel.deliveries.holds(tag):
         raise BrokerUnavailable(f"the task {request.id} has returned to its queue before it began")
-    channel.deliveries.acknowledge(tag, partial(_note_answer, serial))
-    type(request).on_accepted(request, pid, *more)
+    channel.deliveries.acknowledge(tag, partial(_record_confirmation, serial))
+    type(request).on_accepted(request, pid, *other_args)
 
 
-def _note_answer(serial: int) -> None:
-    _answered[serial % _SLOTS] = max(serial, _answered[serial % _SLOTS])
+def _record_confirmation(serial: int) -> None:
+    _confirmed_serials[serial % _SLOTS] = max(serial, _confirmed_serials[serial % _SLOTS])
 
 
-def _await_answer(task: Any, **_: Any) -> None:
-    process, serial, patience = (task.request.delivery_info or {}).pop(_FIELD, (0, 0, 0))
-    began = time.monotonic()
-    while process == _process and _answered[serial % _SLOTS] < serial:
-        waited = time.monotonic() - began
-        if waited > patience:
+def _await_confirmation(task: Any, **_: Any) -> None:
+    process, serial, max_wait = (task.request.delivery_info or {}).pop(_DELIVERY_INFO_FIELD, (0, 0, 0))
+    started_at = time.monotonic()
+    while process == _worker_pid and _confirmed_serials[serial % _SLOTS] < serial:
+        waited = time.monotonic() - started_at
+        if waited > max_wait:
             logger.warning("the task %s begins before it is acknowledged, and may run twice", task.request.id)
             return
         time.sleep(max(_PAUSE_SECONDS, waited / 10))

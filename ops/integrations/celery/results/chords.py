@@ -12,8 +12,8 @@ The body gets the results from the tasks' own entries. But such an entry keeps i
 belong to an earlier task with the same id. The chord then gets its own copy of the new result.
 
 A chord expires only if none of its tasks finishes for ``result_chord_expires``. To renew all its entries and
-results after each task would take quadratic time. So they live ``SLACK`` times as long, and a worker renews
-them when it counts a task and finds that this extra time is used up.
+results after each task would take quadratic time. So they live ``TTL_SLACK_FACTOR`` times as long, and a
+worker renews them when it counts a task and finds that this extra time is used up.
 
 A worker that finds the count complete locks the chord, sends the body, and only then marks the chord as done.
 So if it dies in between, the task's next run sends the body.
@@ -44,11 +44,11 @@ SENDING: Final = "sending"
 DONE: Final = "done"
 DONE_SECONDS: Final = 86_400.0
 """How long a finished chord is remembered if results never expire."""
-SLACK: Final = 1.5
-SIZES_MAX: Final = 1024
-WINDOW: Final = 200
+TTL_SLACK_FACTOR: Final = 1.5
+CACHED_SIZES_MAX: Final = 1024
+CONCURRENT_CALLS: Final = 200
 """The maximum number of calls to the cluster in progress at a time."""
-RUN: Final = 1 << 32
+RUN_MULTIPLIER: Final = 1 << 32
 
 Shape = list["str | Shape"]
 """Ids of tasks, with a list for each nested group."""
@@ -63,8 +63,8 @@ def shape_of(results: Iterable[Any]) -> Shape:
 
 def ids_in(shape: Shape) -> Iterator[str]:
     """Yields the ids of all tasks."""
-    for one in shape:
-        yield from [one] if isinstance(one, str) else ids_in(one)
+    for item in shape:
+        yield from [item] if isinstance(item, str) else ids_in(item)
 
 
 def copy_key(key: str, run: int, task_id: str) -> str:
@@ -84,7 +84,7 @@ def forgotten_key(key: str, task_id: str) -> str:
 
 def with_slack(ttl: float | None) -> float | None:
     """Returns the time to live of a chord's entries for the setting ``result_chord_expires``."""
-    return None if ttl is None else time_to_live(SLACK * ttl)
+    return None if ttl is None else time_to_live(TTL_SLACK_FACTOR * ttl)
 
 
 class Chords:
@@ -95,59 +95,64 @@ class Chords:
     ) -> None:
         """``ask`` wraps the cluster calls of the process that sends a chord, and ``store`` wraps those of
         workers. ``task_key`` returns the key of a task's own entry."""
-        self._large: Final = large
+        self._large_map: Final = large
         self._entries: Final = large.map
-        self._ask: Final = ask
-        self._store: Final = store
+        self._call_as_sender: Final = ask
+        self._call_as_worker: Final = store
         self._ttl: Final = with_slack(ttl)
         self._task_key: Final = task_key
-        self._known: Final[dict[tuple[str, int], tuple[int, float]]] = {}
+        self._size_cache: Final[dict[tuple[str, int], tuple[int, float]]] = {}
         """By chord key and run: the chord's size, and the monotonic time at which to renew the chord. A chord
         only grows, so until that time a count below the cached size needs no read."""
 
     def begin(self, key: str, header: Shape) -> None:
         """Stores a chord before its first task is sent. A chord that is sent again counts from zero."""
-        parts = {"header": _pack(header), "added": None, "size": SENDING, "count": secrets.randbits(30) * RUN}
+        parts = {
+            "header": _pack(header),
+            "added": None,
+            "size": SENDING,
+            "count": secrets.randbits(30) * RUN_MULTIPLIER,
+        }
         if is_large(parts["header"]):
-            self._ask(self._large.put, f"{key}.header", parts.pop("header"), ttl=self._ttl)
-        self._ask(self._entries.put_many, _entries(key, parts), ttl=self._ttl)
+            self._call_as_sender(self._large_map.put, f"{key}.header", parts.pop("header"), ttl=self._ttl)
+        self._call_as_sender(self._entries.put_many, _make_entries(key, parts), ttl=self._ttl)
 
     def set_size(self, key: str, size: int) -> None:
         """Stores the size before the last task is sent."""
-        self._ask(self._entries.put, f"{key}.size", size, ttl=self._ttl)
+        self._call_as_sender(self._entries.put, f"{key}.size", size, ttl=self._ttl)
 
     def add(self, key: str, shape: Shape) -> None:
         """Adds tasks to a running chord."""
 
-        def extended(added: Shape | None) -> Any:
+        def with_new_tasks(added: Shape | None) -> Any:
             return [*(added or []), *(one for one in shape if one not in (added or []))]
 
-        self._store(self._entries.compute, f"{key}.added", extended, ttl=self._ttl)
+        self._call_as_worker(self._entries.compute, f"{key}.added", with_new_tasks, ttl=self._ttl)
 
     def is_running(self, key: str) -> bool:
         """Whether a chord has begun, and has neither ended nor expired."""
-        return self._ask(self._entries.get, f"{key}.size") not in (None, DONE)
+        return self._call_as_sender(self._entries.get, f"{key}.size") not in (None, DONE)
 
-    def places(self, key: str, run: int) -> list[Callable[[str], str]]:
+    def result_key_functions(self, key: str, run: int) -> list[Callable[[str], str]]:
         """Returns functions that map a task's id to a key that may hold its result, in order of
         precedence."""
-        own = self._task_key
-        return [partial(copy_key, key, run), partial(ignored_key, key), own, partial(forgotten_key, key)]
+        task_key = self._task_key
+        return [partial(copy_key, key, run), partial(ignored_key, key), task_key, partial(forgotten_key, key)]
 
     def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
         """Lets ``store`` put a task's result under its :func:`copy_key`, unless the task is counted already.
         Call :meth:`count` afterwards."""
         # Only counting reveals whether the task has run before, and the copy must exist by then. The lock
         # keeps the chord's body from seeing the copy of a task that ran twice.
-        with self._locked(key):
-            run = (self._read(key, "count")[0] or 0) // RUN
-            own = copy_key(key, run, task_id)
-            if run and self._store(self._entries.get, own) is None:
-                store(own)
-                if self._was_counted(key, task_id):
-                    self._store(self._large.remove, own)
+        with self._hold_lock(key):
+            run = (self._read(key, "count")[0] or 0) // RUN_MULTIPLIER
+            result_key = copy_key(key, run, task_id)
+            if run and self._call_as_worker(self._entries.get, result_key) is None:
+                store(result_key)
+                if self._count_and_detect_repeat(key, task_id):
+                    self._call_as_worker(self._large_map.remove, result_key)
 
-    def _was_counted(self, key: str, task_id: str) -> bool:
+    def _count_and_detect_repeat(self, key: str, task_id: str) -> bool:
         """Counts a task, and returns whether an earlier run of the task was certainly counted already."""
         attempts = 0
 
@@ -157,14 +162,14 @@ class Chords:
             return self._entries.add_once(f"{key}.count", task_id, ttl=self._ttl, timeout=timeout).is_new
 
         # A failed attempt may have counted the task, so only a first attempt's answer is reliable.
-        return not self._store(add) and attempts == 1
+        return not self._call_as_worker(add) and attempts == 1
 
     def count(self, key: str, task_id: str, finish: Callable[[int, Shape | None], object]) -> None:
         """Counts a finished task once. After the last one, calls ``finish`` with the run and the header,
         which is None if the chord has expired."""
-        total = self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
-        run, count = divmod(total.count, RUN)
-        known_size, renew_at = self._known.get((key, run), (0, 0.0))
+        total = self._call_as_worker(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
+        run, count = divmod(total.count, RUN_MULTIPLIER)
+        known_size, renew_at = self._size_cache.get((key, run), (0, 0.0))
         if count < known_size and time.monotonic() < renew_at:
             return
         size, added = self._read(key, "size", "added")
@@ -173,9 +178,9 @@ class Chords:
         if size == SENDING:
             self._keep_alive(key, run)
         elif isinstance(size, int) and count < size:
-            if len(self._known) >= SIZES_MAX:
-                self._known.clear()
-            self._known[key, run] = size, self._keep_alive(key, run)
+            if len(self._size_cache) >= CACHED_SIZES_MAX:
+                self._size_cache.clear()
+            self._size_cache[key, run] = size, self._keep_alive(key, run)
         elif size != DONE:
             self._finish(key, run, finish)
 
@@ -183,41 +188,41 @@ class Chords:
         """Renews a chord's entries if they would expire sooner than ``result_chord_expires``. Returns when to
         check again, on the monotonic clock."""
         now = time.monotonic()
-        if (slack := self._slack(key)) <= 0:
-            with self._locked(key):
-                if self._slack(key) <= 0:  # Otherwise another worker has renewed it.
+        if (slack := self._seconds_until_renewal(key)) <= 0:
+            with self._hold_lock(key):
+                if self._seconds_until_renewal(key) <= 0:  # Otherwise another worker has renewed it.
                     self._renew(key, run)
         return now + slack
 
-    def _slack(self, key: str) -> float:
+    def _seconds_until_renewal(self, key: str) -> float:
         """Returns the seconds until a chord must be renewed, judged by its header, which is its oldest
         entry."""
         if self._ttl is None:
             return math.inf
-        left: float = self._store(self._entries.ttl, f"{key}.header") or 0.0
-        return left - self._ttl / SLACK
+        ttl_left: float = self._call_as_worker(self._entries.ttl, f"{key}.header") or 0.0
+        return ttl_left - self._ttl / TTL_SLACK_FACTOR
 
     def _renew(self, key: str, run: int) -> None:
         header, added = self._read(key, "header", "added")
         if header not in (None, DONE):
             ids = list(ids_in([*_unpack(header), *(added or [])]))
-            results = [key_of(one) for key_of in self.places(key, run) for one in ids]
-            self._store(self._extend, [f"{key}.size", f"{key}.count", f"{key}.added", *results])
+            results = [key_of(one) for key_of in self.result_key_functions(key, run) for one in ids]
+            self._call_as_worker(self._extend_ttls, [f"{key}.size", f"{key}.count", f"{key}.added", *results])
             # Last, so that if this worker dies midway, another one repeats the renewal.
-            self._store(self._extend, [f"{key}.header"])
+            self._call_as_worker(self._extend_ttls, [f"{key}.header"])
 
-    def _extend(self, keys: list[str], timeout: float | None) -> None:
+    def _extend_ttls(self, keys: list[str], timeout: float | None) -> None:
         """Raises the time to live of these entries to the chord's, if they would expire earlier."""
-        each: Any = partial(call_each, self._large.client, WINDOW, timeout=timeout)
-        found: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
-        lives = zip(found, each(self._entries.ttl, zip(found)), strict=True)
-        short = [one for one, left in lives if left is not None and left < self._ttl]
-        for one in short:
-            self._large.parts.renew(found[one], self._ttl, timeout=timeout)
-        each(self._entries.set_ttl, [(one, self._ttl) for one in short])
+        call_for_each: Any = partial(call_each, self._large_map.client, CONCURRENT_CALLS, timeout=timeout)
+        values: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
+        keys_with_ttls = zip(values, call_for_each(self._entries.ttl, zip(values)), strict=True)
+        expiring_keys = [one for one, left in keys_with_ttls if left is not None and left < self._ttl]
+        for key in expiring_keys:
+            self._large_map.parts.renew(values[key], self._ttl, timeout=timeout)
+        call_for_each(self._entries.set_ttl, [(one, self._ttl) for one in expiring_keys])
 
     def _finish(self, key: str, run: int, finish: Callable[[int, Shape | None], object]) -> None:
-        with self._locked(key):
+        with self._hold_lock(key):
             size, header, added = self._read(key, "size", "header", "added")
             if size in (SENDING, DONE) or header == DONE:
                 return
@@ -225,35 +230,37 @@ class Chords:
             finish(run, shape)
             # Overwriting the count drops its set of counted task ids. A task that runs again later still
             # finds the DONE mark.
-            done = _entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
-            self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
+            done_entries = _make_entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
+            self._call_as_worker(self._entries.put_many, done_entries, ttl=self._ttl or DONE_SECONDS)
             if is_large(header):
-                self._store(self._large.discard_replaced, done)
+                self._call_as_worker(self._large_map.discard_replaced, done_entries)
             if self._ttl is None:
                 self._remove_results(key, run, shape or [])
 
     def _remove_results(self, key: str, run: int, header: Shape) -> None:
         """Removes the results that were stored only for this chord, because they would never expire."""
-        places = [key_of for key_of in self.places(key, run) if key_of is not self._task_key]
-        keys = [key_of(one) for key_of in places for one in ids_in(header)]
-        for one in self._store(self._entries.get_many, keys):
-            self._store(self._large.remove, one)
+        key_functions = [
+            key_of for key_of in self.result_key_functions(key, run) if key_of is not self._task_key
+        ]
+        keys = [key_of(one) for key_of in key_functions for one in ids_in(header)]
+        for result_key in self._call_as_worker(self._entries.get_many, keys):
+            self._call_as_worker(self._large_map.remove, result_key)
 
     @contextmanager
-    def _locked(self, key: str) -> Iterator[None]:
-        grant = self._store(self._entries.lock(key).acquire)
+    def _hold_lock(self, key: str) -> Iterator[None]:
+        grant = self._call_as_worker(self._entries.lock(key).acquire)
         try:
             yield
         finally:
-            self._store(grant.release)
+            self._call_as_worker(grant.release)
 
     def _read(self, key: str, *parts: str) -> list[Any]:
         keys = [f"{key}.{part}" for part in parts]
-        found = self._store(self._large.get_many, keys)
-        return [found.get(one) for one in keys]
+        values = self._call_as_worker(self._large_map.get_many, keys)
+        return [values.get(one) for one in keys]
 
 
-def _entries(key: str, parts: dict[str, Any]) -> dict[str, Any]:
+def _make_entries(key: str, parts: dict[str, Any]) -> dict[str, Any]:
     return {f"{key}.{part}": value for part, value in parts.items()}
 
 
@@ -276,18 +283,18 @@ def guard_chord_task(request: Any, **_: Any) -> None:
     if not request.chord or not hasattr(request.task.backend, "count_if_succeeded"):
         return
     if request.delivery_info.get("redelivered") and request.app.conf.worker_deduplicate_successful_tasks:
-        _count(request, is_skipped=True)
-    report = request.on_failure
+        _count_if_succeeded(request, is_skipped=True)
+    original_on_failure = request.on_failure
 
     def on_failure(exc_info: Any, send_failed_event: bool = True, return_ok: bool = False) -> Any:
         if not return_ok:  # Otherwise the pool process is alive, and has counted the task.
-            _count(request, is_skipped=False)
-        return report(exc_info, send_failed_event, return_ok)
+            _count_if_succeeded(request, is_skipped=False)
+        return original_on_failure(exc_info, send_failed_event, return_ok)
 
     patch_request(request, "on_failure", on_failure)
 
 
-def _count(request: Any, *, is_skipped: bool) -> None:
+def _count_if_succeeded(request: Any, *, is_skipped: bool) -> None:
     context = Context(id=request.id, group=request.group, chord=request.chord)
     try:
         request.task.backend.count_if_succeeded(context, is_skipped=is_skipped)

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 from celery.exceptions import TimeoutError as WaitTimeout
 
 from quorate.ops.integrations.outages import ClusterDown
-from quorate.primitives.backoff import Pauses
+from quorate.primitives.backoff import RetryDelays
 from quorate.primitives.errors import QuorateError, Retry, UpgradeNeeded
 
 T = TypeVar("T")
@@ -33,15 +33,17 @@ def is_transient(error: BaseException) -> bool:
     return error.retry != Retry.NEVER
 
 
-def retrying(seconds: float | None, method: Callable[..., T], /, *arguments: Any, **options: Any) -> T:
+def call_with_retries(
+    seconds: float | None, method: Callable[..., T], /, *arguments: Any, **options: Any
+) -> T:
     """Calls a method of the blocking client until it succeeds, for at most ``seconds``. The call must be
     idempotent: a failed attempt may have taken effect."""
     deadline = None if seconds is None else time.monotonic() + seconds
-    pauses = Pauses(FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
+    pauses = RetryDelays(FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
     while True:
-        left = None if deadline is None else max(0.0, round(deadline - time.monotonic(), 3))
+        seconds_left = None if deadline is None else max(0.0, round(deadline - time.monotonic(), 3))
         try:
-            return method(*arguments, **options, timeout=left)
+            return method(*arguments, **options, timeout=seconds_left)
         except QuorateError as error:
             pause = pauses.next_s()
             if not is_transient(error) or (deadline is not None and time.monotonic() + pause >= deadline):

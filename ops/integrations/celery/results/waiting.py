@@ -19,12 +19,12 @@ from quorate.router.blocking.remote import Watch
 PAUSE_SECONDS: Final = 0.5
 """After a read or a watch has failed, no new read or watch starts for this many seconds."""
 
-Found = list[tuple[str, Any]]
+KeyValues = list[tuple[str, Any]]
 """A list of (key, value) pairs."""
 
 
 class KeyFollower:
-    """Reports the values of keys until the caller marks each key as finished, with :meth:`finished`.
+    """Reports the values of keys until the caller marks each key as finished, with :meth:`mark_finished`.
 
     It reads all keys once. Then it watches the first ``window`` unfinished ones, and moves on as they finish.
     It reads keys in a batch before it watches them, so a finished task costs no watch.
@@ -36,12 +36,12 @@ class KeyFollower:
         self._client: Final = client
         self._entries: Final = entries
         self._window: Final = window
-        self._inbox: Final[SimpleQueue[Callable[[], Found]]] = SimpleQueue()
+        self._inbox: Final[SimpleQueue[Callable[[], KeyValues]]] = SimpleQueue()
         self._unwatched: Final = deque(keys)
         self._unfinished: Final = set(self._unwatched)
         self._watches: Final[dict[str, Future[Watch]]] = {}
         self._reported: Final[dict[str, Any]] = {}
-        self._reading: Future[Any] | None = None
+        self._pending_read: Future[Any] | None = None
         self._read_ahead = len(self._unwatched)
         """How many keys the next read fetches beyond those that fit in the watch window. This grows while
         reads find finished tasks, so that a caller that lags behind the workers catches up in few round
@@ -51,11 +51,11 @@ class KeyFollower:
         """Whether the cluster has answered the first read."""
 
     @property
-    def is_over(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether all keys are finished."""
         return not self._unfinished
 
-    def finished(self, key: str) -> None:
+    def mark_finished(self, key: str) -> None:
         """Stops following a key."""
         self._unfinished.discard(key)
         self._reported.pop(key, None)
@@ -79,27 +79,27 @@ class KeyFollower:
 
     def _read_next(self) -> None:
         """Starts to read the next keys, once half of the window is free."""
-        if self._reading is None and self._unwatched and len(self._watches) <= self._window // 2:
+        if self._pending_read is None and self._unwatched and len(self._watches) <= self._window // 2:
             count = self._window - len(self._watches) + self._read_ahead
             keys: list[str] = []
             while self._unwatched and len(keys) < count:
                 if (key := self._unwatched.popleft()) in self._unfinished:
                     keys.append(key)
-            self._reading = self._client.submit(self._entries.get_many, keys)
-            self._when_done(self._reading, partial(self._on_read, keys))
+            self._pending_read = self._client.submit(self._entries.get_many, keys)
+            self._when_done(self._pending_read, partial(self._on_read, keys))
 
-    def _on_read(self, keys: list[str], reading: Future[Any]) -> Found:
-        if self._has_failed(reading):
-            self._reading = None
+    def _on_read(self, keys: list[str], read_future: Future[Any]) -> KeyValues:
+        if self._check_failure(read_future):
+            self._pending_read = None
             self._unwatched.extendleft(reversed(keys))
             return []
         self.has_read = True
         # Start the watches in a later step, after the caller has marked which of these keys are finished.
         self._inbox.put(partial(self._watch, keys))
-        return list(reading.result().items())
+        return list(read_future.result().items())
 
-    def _watch(self, keys: list[str]) -> Found:
-        self._reading = None
+    def _watch(self, keys: list[str]) -> KeyValues:
+        self._pending_read = None
         count = len(keys)
         keys = [key for key in keys if key in self._unfinished]
         self._read_ahead = 2 * (count - len(keys))
@@ -110,21 +110,21 @@ class KeyFollower:
             self._when_done(self._watches[key], partial(self._on_open, key))
         return []
 
-    def _on_open(self, key: str, opening: Future[Watch]) -> Found:
-        if key in self._watches and self._has_failed(opening):
+    def _on_open(self, key: str, watch_future: Future[Watch]) -> KeyValues:
+        if key in self._watches and self._check_failure(watch_future):
             self._watch_again(key)
         elif key in self._watches:
-            following = self._client.submit(opening.result().each, self._post_event)
-            self._when_done(following, partial(self._on_end, key))
+            events_future = self._client.submit(watch_future.result().each, self._post_event)
+            self._when_done(events_future, partial(self._on_end, key))
         return []
 
     def _post_event(self, event: Event) -> None:
         if event.kind in ("listed", "put"):
             self._inbox.put(lambda: [(event.key, event.value)])
 
-    def _on_end(self, key: str, following: Future[None]) -> Found:
+    def _on_end(self, key: str, events_future: Future[None]) -> KeyValues:
         if key in self._watches:
-            self._has_failed(following)
+            self._check_failure(events_future)
             self._watch_again(key)
         return []
 
@@ -133,14 +133,14 @@ class KeyFollower:
         self._unwatched.appendleft(key)
 
     def _unwatch(self, key: str) -> None:
-        opening = self._watches.pop(key, None)
-        if opening is not None and not opening.cancel():
-            opening.add_done_callback(_close)
+        watch_future = self._watches.pop(key, None)
+        if watch_future is not None and not watch_future.cancel():
+            watch_future.add_done_callback(_close_watch)
 
-    def _when_done(self, future: Future[Any], step: Callable[[Future[Any]], Found]) -> None:
+    def _when_done(self, future: Future[Any], step: Callable[[Future[Any]], KeyValues]) -> None:
         future.add_done_callback(lambda done: self._inbox.put(partial(step, done)))
 
-    def _has_failed(self, future: Future[Any]) -> bool:
+    def _check_failure(self, future: Future[Any]) -> bool:
         """Returns whether the call failed and must be retried, and if so starts a pause. Raises the call's
         error if a retry would not help."""
         error = future.exception()
@@ -158,12 +158,12 @@ class KeyFollower:
 
     def __exit__(self, *_: object) -> None:
         """Ends all watches, without waiting for the cluster."""
-        if self._reading is not None:
-            self._reading.cancel()
+        if self._pending_read is not None:
+            self._pending_read.cancel()
         for key in list(self._watches):
             self._unwatch(key)
 
 
-def _close(opening: Future[Watch]) -> None:
-    if opening.exception() is None:
-        opening.result().close()
+def _close_watch(watch_future: Future[Watch]) -> None:
+    if watch_future.exception() is None:
+        watch_future.result().close()

@@ -147,17 +147,19 @@ _INTERNAL: Final = frozenset(("_context", "_reads", "_view"))
 def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
     """Maps each name that a module imports to its full dotted name. ``package`` is the module's package, for
     relative imports."""
-    found: dict[str, str] = {}
+    full_names: dict[str, str] = {}
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            for one in node.names:
-                first = one.name.partition(".")[0]
-                found[one.asname or first] = one.name if one.asname else first
+            for alias in node.names:
+                top_package = alias.name.partition(".")[0]
+                full_names[alias.asname or top_package] = alias.name if alias.asname else top_package
         elif isinstance(node, ast.ImportFrom):
-            above = package.split(".")[: package.count(".") + 2 - node.level] if node.level else []
-            for one in node.names:
-                found[one.asname or one.name] = ".".join(filter(None, (*above, node.module, one.name)))
-    return found
+            parent_parts = package.split(".")[: package.count(".") + 2 - node.level] if node.level else []
+            for alias in node.names:
+                full_names[alias.asname or alias.name] = ".".join(
+                    filter(None, (*parent_parts, node.module, alias.name))
+                )
+    return full_names
 
 
 def meaning_of(imported: dict[str, str], node: ast.expr) -> str:
@@ -192,7 +194,7 @@ class Search:
         """Yields (line number, message) for each violation of the determinism rules."""
         for root in self._reached(self._machines()):
             yield from self._within(root)
-        for node in (node for kind in self._machines() for node in kind.body):
+        for node in (node for machine_class in self._machines() for node in machine_class.body):
             if isinstance(node, ast.FunctionDef) and node.name == "__init__" and _takes_only_self(node.args):
                 yield node.lineno, "a machine is made anew for each call: instead of __init__, declare tables"
 
@@ -200,29 +202,29 @@ class Search:
         """Yields (path, line number, message) for code that might make replicas differ. Also follows
         references into the project's other modules."""
         checked = set(self._reached(self._machines()))
-        waiting: list[tuple[Search, Definition]]
-        waiting = [(self, one) for one in self._classes.values() if self._is_machine(one)]
+        to_visit: list[tuple[Search, Definition]]
+        to_visit = [(self, one) for one in self._classes.values() if self._is_machine(one)]
         seen: set[Definition] = set()
-        for search, kind in {
-            one
+        for search, class_node in {
+            ancestor
             for machine in self._classes.values()
             if self._is_machine(machine)
-            for one in self._lineage(machine)
+            for ancestor in self._lineage(machine)
         }:
-            yield from ((search._path, line, text) for line, text in _internal_names(kind))
-        while waiting:
-            search, start = waiting.pop()
+            yield from ((search._path, line, text) for line, text in _internal_names(class_node))
+        while to_visit:
+            search, start = to_visit.pop()
             for root in search._reached([start]):
                 if root in seen:
                     continue
                 seen.add(root)
-                found = [*search._forgotten(root), *search._replaced(root), *_roots_of_numbers(root)]
+                findings = [*search._forgotten(root), *search._replaced(root), *_roots_of_numbers(root)]
                 if root not in checked:
-                    found += search._within(root)
-                yield from ((search._path, line, text) for line, text in found)
+                    findings += search._within(root)
+                yield from ((search._path, line, text) for line, text in findings)
                 for node in ast.walk(root):
                     if isinstance(node, (ast.Attribute, ast.Name)):
-                        waiting += search._definitions(search._meaning(node))
+                        to_visit += search._definitions(search._meaning(node))
 
     def _machines(self) -> list[ast.ClassDef]:
         """Returns this module's state machine classes, without following base classes into other modules."""
@@ -242,9 +244,9 @@ class Search:
         """Whether a class derives from ``StateMachine``, possibly through base classes in other modules of
         the project."""
         return self._derives(node) or any(
-            isinstance(one, ast.ClassDef) and search._is_machine(one)
+            isinstance(definition, ast.ClassDef) and search._is_machine(definition)
             for base in node.bases
-            for search, one in self._bases(base)
+            for search, definition in self._bases(base)
         )
 
     def _local_base(self, base: ast.expr) -> ast.ClassDef | None:
@@ -266,39 +268,39 @@ class Search:
     def _reached(self, roots: Iterable[Definition]) -> Iterator[Definition]:
         """Yields ``roots``, and every class or function of this module that they use directly or
         indirectly."""
-        waiting = list(roots)
-        seen = {node.name for node in waiting}
-        while waiting:
-            root = waiting.pop()
+        to_visit = list(roots)
+        seen = {node.name for node in to_visit}
+        while to_visit:
+            root = to_visit.pop()
             yield root
             for node in ast.walk(root):
                 if isinstance(node, ast.Name) and node.id not in seen:
                     seen.add(node.id)
-                    used = self._functions.get(node.id) or self._classes.get(node.id)
-                    if used is not None:
-                        waiting.append(used)
+                    definition = self._functions.get(node.id) or self._classes.get(node.id)
+                    if definition is not None:
+                        to_visit.append(definition)
 
-    def _definitions(self, meaning: str) -> list[tuple[Search, Definition]]:
+    def _definitions(self, full_name: str) -> list[tuple[Search, Definition]]:
         """Looks up a full dotted name in the project's other modules. Returns a list with that module's
         checker and the class or function definition, or an empty list if there is none."""
-        module, _, name = meaning.rpartition(".")
+        module, _, name = full_name.rpartition(".")
         path = _project_file(module, self._module) if module else None
         if path is None:
             return []
         search = self._searches.get(path) or Search(path, module, self._searches)
-        found = search._functions.get(name) or search._classes.get(name)
-        if found is not None:
-            return [] if search is self else [(search, found)]
+        definition = search._functions.get(name) or search._classes.get(name)
+        if definition is not None:
+            return [] if search is self else [(search, definition)]
         origin = search._imported.get(name, "")
-        return [] if origin in ("", meaning) else search._definitions(origin)
+        return [] if origin in ("", full_name) else search._definitions(origin)
 
     def _lineage(self, node: ast.ClassDef) -> Iterator[tuple[Search, ast.ClassDef]]:
         """Yields a class and all its base classes in the project, each with the checker of its module."""
         yield self, node
         for base in node.bases:
-            for search, one in self._bases(base):
-                if isinstance(one, ast.ClassDef):
-                    yield from search._lineage(one)
+            for search, definition in self._bases(base):
+                if isinstance(definition, ast.ClassDef):
+                    yield from search._lineage(definition)
 
     def _replaced(self, root: Definition) -> Iterator[tuple[int, str]]:
         """Yields a warning for each method or table that shadows a name of ``StateMachine``. A class that
@@ -316,29 +318,35 @@ class Search:
         """Yields a warning for each write to state outside the tables, which is lost after the call or at a
         restart."""
         remedy = "keep what must last in a quorate.StateTable"
-        lasting = frozenset(_containers(self.tree.body))
+        shared_containers = frozenset(_containers(self.tree.body))
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
             body = [node for _, kind in self._lineage(root) for node in kind.body]
             tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
             constants = {name_of(one) for node in body for one in _targets(node)}
             assignments = (one for one in ast.walk(root) if not _updates_table(one, tables))
-            for one in (one for node in assignments for one in _targets(node)):
-                if isinstance(one, ast.Attribute) and name_of(one.value) == "self" and one.attr in constants:
-                    yield one.lineno, f"self.{one.attr} is forgotten after the call: {remedy}"
-            lasting |= {
+            for target in (target for node in assignments for target in _targets(node)):
+                if (
+                    isinstance(target, ast.Attribute)
+                    and name_of(target.value) == "self"
+                    and target.attr in constants
+                ):
+                    yield target.lineno, f"self.{target.attr} is forgotten after the call: {remedy}"
+            shared_containers |= {
                 f"{owner}.{name}" for owner in ("cls", "self", root.name) for name in _containers(body)
             }
-        for one in _changes(root, lasting):
-            text = f"{ast.unparse(one)} is forgotten when the node restarts, and then replicas differ"
-            yield one.lineno, f"{text}: {remedy}"
+        for target in _changes(root, shared_containers):
+            text = f"{ast.unparse(target)} is forgotten when the node restarts, and then replicas differ"
+            yield target.lineno, f"{text}: {remedy}"
 
-    def _within(self, node: ast.AST, known: frozenset[str] = frozenset()) -> Iterator[tuple[int, str]]:
-        """Yields (line number, message) for each problem in ``node`` and its children. ``known`` holds the
-        variables of the enclosing functions, which may shadow built-in functions or modules."""
-        known |= _variables(node)
+    def _within(self, node: ast.AST, local_names: frozenset[str] = frozenset()) -> Iterator[tuple[int, str]]:
+        """Yields (line number, message) for each problem in ``node`` and its children. ``local_names`` holds
+        the variables of the enclosing functions, which may shadow built-in functions or modules."""
+        local_names |= _variables(node)
         if isinstance(node, ast.FunctionDef) and node.name == "__hash__":
-            known |= {"hash"}  # Inside __hash__, hash() is safe: it only places the object in sets and dicts.
-        if _root(node) not in known | self._defined:
+            local_names |= {
+                "hash"
+            }  # Inside __hash__, hash() is safe: it only places the object in sets and dicts.
+        if _root(node) not in local_names | self._defined:
             text = self._problem(node)
             if text:
                 yield getattr(node, "lineno", 0), text
@@ -348,9 +356,9 @@ class Search:
         for part in _evaluated(node):
             if not (
                 part is getattr(node, "func", None)
-                and (self._names_zone(node) or self._parses_numbers(node, known))
+                and (self._names_zone(node) or self._parses_numbers(node, local_names))
             ):
-                yield from self._within(part, known)
+                yield from self._within(part, local_names)
 
     def _names_zone(self, node: ast.AST) -> bool:
         """Whether ``node`` calls ``datetime.fromtimestamp`` with a time zone. Without one, that function uses
@@ -361,18 +369,23 @@ class Search:
             and (len(node.args) == 2 or any(one.arg == "tz" for one in node.keywords))
         )
 
-    def _parses_numbers(self, node: ast.AST, known: frozenset[str]) -> bool:
+    def _parses_numbers(self, node: ast.AST, local_names: frozenset[str]) -> bool:
         """Whether ``node`` calls ``strptime`` with a purely numeric format, given as a literal or as a module
         constant."""
         if not (isinstance(node, ast.Call) and self._meaning(node.func) in _PARSERS and len(node.args) == 2):
             return False
-        given: ast.expr | None = node.args[1]
+        format_node: ast.expr | None = node.args[1]
         name = name_of(node.args[1])
-        if name not in known and list(_stored(self.tree.body)).count(name) == 1:
-            for one in self.tree.body:
-                if isinstance(one, (ast.AnnAssign, ast.Assign)) and name in map(name_of, _targets(one)):
-                    given = one.value
-        return isinstance(given, ast.Constant) and _NUMERIC_FORMAT.fullmatch(str(given.value)) is not None
+        if name not in local_names and list(_stored(self.tree.body)).count(name) == 1:
+            for statement in self.tree.body:
+                if isinstance(statement, (ast.AnnAssign, ast.Assign)) and name in map(
+                    name_of, _targets(statement)
+                ):
+                    format_node = statement.value
+        return (
+            isinstance(format_node, ast.Constant)
+            and _NUMERIC_FORMAT.fullmatch(str(format_node.value)) is not None
+        )
 
     def _problem(self, node: ast.AST) -> str:
         """Returns a message if ``node`` itself breaks a determinism rule, and otherwise an empty string."""
@@ -387,22 +400,22 @@ class Search:
         if name_of(node) in _BUILTINS and name_of(node) not in self._imported and _is_read(node):
             return f"{name_of(node)}() differs between replicas, or reaches outside of the machine"
         if isinstance(node, (ast.Name, ast.Attribute)):
-            meaning = self._meaning(node)
-            module, dot, _ = meaning.partition(".")
-            if meaning in _PARSERS:
+            full_name = self._meaning(node)
+            module, dot, _ = full_name.partition(".")
+            if full_name in _PARSERS:
                 return (
-                    f"{meaning} reads names, such as %b and %Z, by the host's locale and time zone: write a "
+                    f"{full_name} reads names, such as %b and %Z, by the host's locale and time zone: write a "
                     'format of numbers, such as "%d.%m.%Y %z", in the call or in a constant of this module'
                 )
-            if meaning in _ROUNDED:
-                return f"{meaning} differs in its last digits between CPUs: use integers"
-            if dot and module in _MODULES and not _is_harmless(meaning):
+            if full_name in _ROUNDED:
+                return f"{full_name} differs in its last digits between CPUs: use integers"
+            if dot and module in _MODULES and not _is_harmless(full_name):
                 remedy = "pass what it gives as an argument of the command"
                 if module in ("datetime", "time"):
                     remedy = (
                         "use self.unix_ms; self.now_ms is the replicated time of timers, and starts near 0"
                     )
-                return f"{meaning} differs between replicas: {remedy}"
+                return f"{full_name} differs between replicas: {remedy}"
         return ""
 
 
@@ -419,8 +432,8 @@ def _variables(node: ast.AST) -> frozenset[str]:
         return frozenset()
     arguments = {one.arg for one in ast.walk(node.args) if isinstance(one, ast.arg)}
     body = [node.body] if isinstance(node, ast.Lambda) else node.body
-    shared = {name for one in ast.walk(node) if isinstance(one, ast.Global) for name in one.names}
-    return frozenset(arguments.union(_stored(body)) - shared)
+    global_names = {name for one in ast.walk(node) if isinstance(one, ast.Global) for name in one.names}
+    return frozenset(arguments.union(_stored(body)) - global_names)
 
 
 def _stored(parts: Iterable[ast.AST]) -> Iterator[str]:
@@ -441,8 +454,8 @@ def _stored(parts: Iterable[ast.AST]) -> Iterator[str]:
 
 def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
     """Iterates over a node's children, except its type annotations."""
-    hidden = (getattr(node, "annotation", None), getattr(node, "returns", None))
-    return (part for part in ast.iter_child_nodes(node) if part not in hidden)
+    annotation_nodes = (getattr(node, "annotation", None), getattr(node, "returns", None))
+    return (part for part in ast.iter_child_nodes(node) if part not in annotation_nodes)
 
 
 def _root(node: ast.AST) -> str:
@@ -479,34 +492,34 @@ def _is_container(node: ast.expr | None, kinds: frozenset[str] = _CONTAINERS) ->
     return isinstance(node, (ast.Dict, ast.DictComp, ast.List, ast.ListComp, ast.Set, ast.SetComp))
 
 
-def _changes(node: ast.AST, lasting: frozenset[str]) -> Iterator[ast.expr]:
-    """Yields each expression under ``node`` through which a container named in ``lasting`` is mutated.
-    Mutable default arguments count as such containers too."""
-    lasting -= _variables(node)
+def _changes(node: ast.AST, container_names: frozenset[str]) -> Iterator[ast.expr]:
+    """Yields each expression under ``node`` through which a container named in ``container_names`` is
+    mutated. Mutable default arguments count as such containers too."""
+    container_names -= _variables(node)
     if isinstance(node, _SCOPES):
         names = [one.arg for one in (*node.args.posonlyargs, *node.args.args)]
         defaults: list[tuple[str, ast.expr | None]]
         defaults = [*zip(reversed(names), reversed(node.args.defaults), strict=False)]
         defaults += zip((one.arg for one in node.args.kwonlyargs), node.args.kw_defaults, strict=True)
-        lasting |= {name for name, value in defaults if _is_container(value)}
+        container_names |= {name for name, value in defaults if _is_container(value)}
     targets = node.targets if isinstance(node, ast.Delete) else _targets(node)
     changed = [one.value for one in targets if isinstance(one, ast.Subscript)]
     if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in _CHANGING:
         changed = [node.func.value]
-    for one in changed:
-        if ast.unparse(one) in lasting:
-            yield one
+    for container in changed:
+        if ast.unparse(container) in container_names:
+            yield container
     for part in ast.iter_child_nodes(node):
-        yield from _changes(part, lasting)
+        yield from _changes(part, container_names)
 
 
-def _internal_names(kind: ast.ClassDef) -> Iterator[tuple[int, str]]:
+def _internal_names(class_node: ast.ClassDef) -> Iterator[tuple[int, str]]:
     """Yields a warning for each definition of a name in ``_INTERNAL``. Skips classes with ``version=``, for
     which such a clash already fails at import."""
-    if not any(one.arg == "version" for one in kind.keywords):
-        for node in kind.body:
+    if not any(one.arg == "version" for one in class_node.keywords):
+        for node in class_node.body:
             for name in _INTERNAL.intersection(_stored([node])):
-                text = f"{kind.name}.{name} clashes with a name that quorate.StateMachine uses itself"
+                text = f"{class_node.name}.{name} clashes with a name that quorate.StateMachine uses itself"
                 yield node.lineno, f"{text}, so calls may fail: rename it"
 
 
@@ -517,10 +530,10 @@ def _updates_table(node: ast.AST, tables: frozenset[str]) -> bool:
 
 def _roots_of_numbers(node: ast.AST) -> Iterator[tuple[int, str]]:
     """Yields a warning for each power with a fractional exponent, such as ``x ** 0.5``."""
-    for one in ast.walk(node):
-        if isinstance(one, ast.BinOp) and isinstance(one.op, ast.Pow) and _is_fraction(one.right):
-            text = f"{ast.unparse(one)} differs in its last digits between CPUs"
-            yield one.lineno, f"{text}: use integers, or math.sqrt for a square root"
+    for child in ast.walk(node):
+        if isinstance(child, ast.BinOp) and isinstance(child.op, ast.Pow) and _is_fraction(child.right):
+            text = f"{ast.unparse(child)} differs in its last digits between CPUs"
+            yield child.lineno, f"{text}: use integers, or math.sqrt for a square root"
 
 
 def _is_fraction(node: ast.expr) -> bool:
@@ -541,15 +554,15 @@ def _takes_only_self(arguments: ast.arguments) -> bool:
     return len(arguments.posonlyargs + arguments.args) == 1 and arguments.vararg is None
 
 
-def _project_file(module: str, user: str) -> Path | None:
-    """Returns the source path of ``module`` if it is in the same project as the module ``user``. Returns None
-    for a library, or if there is no source file."""
-    first = module.partition(".")[0]
-    if first in sys.stdlib_module_names or first == "quorate":
+def _project_file(module: str, importer: str) -> Path | None:
+    """Returns the source path of ``module`` if it is in the same project as the module ``importer``. Returns
+    None for a library, or if there is no source file."""
+    top_package = module.partition(".")[0]
+    if top_package in sys.stdlib_module_names or top_package == "quorate":
         return None
     try:
-        spec = find_spec(first)
-        if spec is None or (first != user.partition(".")[0] and _is_installed(spec.origin)):
+        spec = find_spec(top_package)
+        if spec is None or (top_package != importer.partition(".")[0] and _is_installed(spec.origin)):
             return None
         spec = find_spec(module)
     # find_spec imports parent packages, which may raise anything. The real import reports it.
@@ -574,7 +587,7 @@ def _is_set(node: ast.expr) -> bool:
     return isinstance(node, (ast.Set, ast.SetComp))
 
 
-def _is_harmless(meaning: str) -> bool:
+def _is_harmless(full_name: str) -> bool:
     """Whether a dotted name is deterministic: it equals, extends or is a prefix of a name in
     ``_HARMLESS``."""
-    return any(f"{one}.".startswith(f"{meaning}.") or meaning.startswith(f"{one}.") for one in _HARMLESS)
+    return any(f"{one}.".startswith(f"{full_name}.") or full_name.startswith(f"{one}.") for one in _HARMLESS)

@@ -65,18 +65,27 @@ class Contents:
     def held(self, name: str, value: object, attributes: tuple[str, ...] = ()) -> Iterator[str]:
         """Yields a text for each outermost container in the value of ``name``, or in the part of it that
         ``attributes`` select."""
-        waiting = deque([] if _CACHE.search(name) else [("", value, attributes)])
+        to_visit = deque([] if _CACHE.search(name) else [("", value, attributes)])
         seen: dict[int, object] = {}
-        while waiting:
-            path, one, rest = waiting.popleft()
-            if issubclass(type(one), _CONTAINERS):
-                yield path + self._text(one, 0)
-            elif id(one) not in seen and not issubclass(type(one), (Enum, ModuleType)):
-                seen[id(one)] = one
-                parts = self._parts(one)
-                keys = rest[:1] if rest and rest[0] in parts else sorted(parts)
-                waiting += [
-                    (f"{path}.{key}", parts[key], rest[1:] if key in rest[:1] else ()) for key in keys
+        while to_visit:
+            path, current, remaining_attributes = to_visit.popleft()
+            if issubclass(type(current), _CONTAINERS):
+                yield path + self._text(current, 0)
+            elif id(current) not in seen and not issubclass(type(current), (Enum, ModuleType)):
+                seen[id(current)] = current
+                parts = self._parts(current)
+                keys = (
+                    remaining_attributes[:1]
+                    if remaining_attributes and remaining_attributes[0] in parts
+                    else sorted(parts)
+                )
+                to_visit += [
+                    (
+                        f"{path}.{key}",
+                        parts[key],
+                        remaining_attributes[1:] if key in remaining_attributes[:1] else (),
+                    )
+                    for key in keys
                 ]
 
     def _text(self, value: Any, depth: int) -> str:
@@ -113,24 +122,24 @@ class Contents:
             return self._name(value.__name__, "")
         label = self._label(kind) if self._is_project(kind.__module__) else ""
         # Use the plain type's repr, since a library's int may become an IntEnum in a later Python.
-        for plain in (bytes, float, int, str):
-            if issubclass(kind, plain):
-                return label + plain.__repr__(value).encode("ascii", "backslashreplace").decode()
+        for plain_type in (bytes, float, int, str):
+            if issubclass(kind, plain_type):
+                return label + plain_type.__repr__(value).encode("ascii", "backslashreplace").decode()
         if issubclass(kind, Enum):
             return f"{label}.{value.name}"
         if kind is re.Pattern:
             return ascii((value.pattern, value.flags))
         return str(value) if issubclass(kind, _PRINTED) and not label else label
 
-    def _name(self, module: object, qualified: str) -> str:
+    def _name(self, module: object, qualname: str) -> str:
         """Returns a name for a function, class or module, without the parts that vary between library or
         Python versions, such as ``<listcomp>``."""
-        first = str(module or "builtins").partition(".")[0]
-        names = [one for one in qualified.split(".") if not one.startswith("<")]
-        if first in sys.stdlib_module_names:
+        top_package = str(module or "builtins").partition(".")[0]
+        names = [one for one in qualname.split(".") if not one.startswith("<")]
+        if top_package in sys.stdlib_module_names:
             return "".join(names[-1:])
-        place = str(module) if first == self._home.partition(".")[0] else first
-        return ".".join(["" if module == self._home else place, *names])
+        module_label = str(module) if top_package == self._home.partition(".")[0] else top_package
+        return ".".join(["" if module == self._home else module_label, *names])
 
     def _parts(self, value: Any) -> dict[str, object]:
         """Records the project code that a value refers to, and returns its named parts, such as attributes
@@ -138,7 +147,7 @@ class Contents:
         kind = type(value)
         parts: dict[str, object] = {}
         owner = value if issubclass(kind, type) else kind
-        if is_own := self._is_project(owner.__module__):
+        if is_project_type := self._is_project(owner.__module__):
             self.names.add((owner.__module__, (owner.__qualname__.partition(".")[0],)))
         if issubclass(kind, (Enum, ModuleType, type)):
             return parts
@@ -157,7 +166,7 @@ class Contents:
             parts |= {f"{name}=": one for name, one in value.keywords.items()}
         elif issubclass(kind, tuple):
             parts = dict(zip(getattr(kind, "_fields", ()), value, strict=False))
-        elif is_own or kind is SimpleNamespace:
+        elif is_project_type or kind is SimpleNamespace:
             parts = self._attributes(value)
         elif (wrapped := getattr_static(value, "__wrapped__", None)) is not None:
             parts = {"__wrapped__": wrapped}
@@ -166,10 +175,18 @@ class Contents:
     def _function_parts(self, function: FunctionType) -> dict[str, object]:
         """Records a project function, and returns its defaults, closure variables and attributes by name."""
         # A decorator copies __module__ to its wrapper, so only the globals tell where the code is.
-        module, code, own = function.__globals__.get("__name__", ""), function.__code__, vars(function)
+        module, code, function_attributes = (
+            function.__globals__.get("__name__", ""),
+            function.__code__,
+            vars(function),
+        )
         if not self._is_project(module) or code.co_filename != function.__globals__.get("__file__"):
             # ``registry`` holds the overloads of a singledispatch function.
-            return {name: own[name] for name in ("__wrapped__", "registry") if name in own}
+            return {
+                name: function_attributes[name]
+                for name in ("__wrapped__", "registry")
+                if name in function_attributes
+            }
         self.lines.add((module, code.co_firstlineno))
         arguments = reversed(code.co_varnames[: code.co_argcount])
         parts = dict(zip(arguments, reversed(function.__defaults__ or ()), strict=False))
@@ -183,13 +200,13 @@ class Contents:
         """The attributes of an object, without those that Python or a library keeps there."""
         kind = type(value)
         state: Any = object.__getstate__(value)
-        own, slots = state if isinstance(state, tuple) else (state, None)
+        instance_dict, slots = state if isinstance(state, tuple) else (state, None)
         is_plain = kind is not FunctionType and all(
-            one.__module__ in _PLAIN_BASES or self._is_project(one.__module__) for one in kind.__mro__
+            base.__module__ in _PLAIN_BASES or self._is_project(base.__module__) for base in kind.__mro__
         )
         return {
-            name: one
-            for name, one in {**(own or {}), **(slots or {})}.items()
+            name: attribute
+            for name, attribute in {**(instance_dict or {}), **(slots or {})}.items()
             if name == "__wrapped__" or not name.startswith("__" if is_plain else "_")
             if not isinstance(getattr_static(kind, name, None), cached_property)
         }

@@ -14,31 +14,31 @@ from quorate.primitives.types.machine.tables import DictRows, Rows
 from quorate.primitives.types.machine.unversioned.branches import definition, sources_of
 
 
-def new_feature(kind: type[StateMachine]) -> str:
+def new_feature(machine_class: type[StateMachine]) -> str:
     """Returns the first feature of level 14 that the class's timers or hooks use, with its method, such as
     ``self.unix_ms in Seats.free``. Returns an empty string if they use none."""
-    sources = sources_of(kind)
+    sources = sources_of(machine_class)
     methods: dict[str, list[ast.AST]] = {}
-    for base in kind.__mro__:
-        for name, one in vars(base).items():
-            if inspect.isfunction(one):
-                methods.setdefault(name, []).extend(ast.walk(definition(one, sources) or ast.Pass()))
+    for base in machine_class.__mro__:
+        for name, member in vars(base).items():
+            if inspect.isfunction(member):
+                methods.setdefault(name, []).extend(ast.walk(definition(member, sources) or ast.Pass()))
     features = set() if "unix_ms" in methods else {"self.unix_ms"}
-    for table, _ in inspect.getmembers_static(kind, lambda one: isinstance(one, StateTable)):
+    for table, _ in inspect.getmembers_static(machine_class, lambda one: isinstance(one, StateTable)):
         features |= {f"self.{table}.{name}" for name in set(dir(DictRows)) - set(dir(Rows))}
         features |= {f"{function}(self.{table})" for function in ("len", "reversed")}
-    unattended = ["session_ended"]
+    background_methods = ["session_ended"]
     for node in (node for nodes in methods.values() for node in nodes):
         match node:
             case ast.Call(func=ast.Attribute(attr="after"), args=[_, ast.Attribute(attr=name), *_]):
-                unattended.append(name)
+                background_methods.append(name)
             case ast.Attribute(attr="unix_ms", ctx=ast.Store()):
                 features.discard("self.unix_ms")
-    while unattended:
-        name = unattended.pop()
+    while background_methods:
+        name = background_methods.pop()
         for node in methods.pop(name, []):
             if isinstance(node, (ast.Attribute, ast.Call)) and ast.unparse(node) in features:
-                return f"{ast.unparse(node)} in {kind.__name__}.{name}"
+                return f"{ast.unparse(node)} in {machine_class.__name__}.{name}"
             if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self":
-                unattended.append(node.attr)
+                background_methods.append(node.attr)
     return ""

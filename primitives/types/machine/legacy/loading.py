@@ -35,10 +35,10 @@ from quorate.primitives.types.machine.loading import (
     check_name,
     check_unique,
     classes_in,
-    import_failure,
     is_machine,
     machine_name,
-    missing_module,
+    make_import_error,
+    make_missing_module_error,
 )
 from quorate.primitives.types.machine.project import project_spec
 from quorate.primitives.types.machine.versions import is_declared
@@ -62,20 +62,20 @@ def load_copy(name: str) -> list[str]:
     level. Returns their names. Raises :class:`BadMachine`."""
     check_name(name)
     module, tree = _compiled(name)
-    found = classes_in(module)
-    for kind in found:
-        if is_declared(kind) and kind.VERSION > 1:
-            _check_module(kind)
-        _check_tables(kind)
-        check_unique(kind)
-        key = (machine_name(kind), kind.VERSION)
-        SEALS[key] = _seal(kind, module, tree) if is_declared(kind) else {}
-        CLASSES[key] = OLD_CLASSES[key] = kind
-        NEW_FEATURES[key] = "" if is_declared(kind) else new_feature(kind)
-    for kind in found:
-        check_lineage(kind, found)
-        find_constants(kind)
-    return sorted({machine_name(kind) for kind in found})
+    classes = classes_in(module)
+    for machine_class in classes:
+        if is_declared(machine_class) and machine_class.VERSION > 1:
+            _check_module(machine_class)
+        _check_tables(machine_class)
+        check_unique(machine_class)
+        key = (machine_name(machine_class), machine_class.VERSION)
+        SEALS[key] = _seal(machine_class, module, tree) if is_declared(machine_class) else {}
+        CLASSES[key] = OLD_CLASSES[key] = machine_class
+        NEW_FEATURES[key] = "" if is_declared(machine_class) else new_feature(machine_class)
+    for machine_class in classes:
+        check_lineage(machine_class, classes)
+        find_constants(machine_class)
+    return sorted({machine_name(kind) for kind in classes})
 
 
 def forget(imported: Iterable[str], home: str) -> None:
@@ -89,37 +89,41 @@ def forget(imported: Iterable[str], home: str) -> None:
             del names[attribute]
 
 
-def _check_tables(kind: type[StateMachine]) -> None:
-    for name, table in getmembers_static(kind, lambda one: isinstance(one, StateTable)):
+def _check_tables(machine_class: type[StateMachine]) -> None:
+    for name, table in getmembers_static(machine_class, lambda one: isinstance(one, StateTable)):
         if table._codec is not None:
-            raise OldRule(f"the table {kind.__name__}.{name} has type=")
+            raise OldRule(f"the table {machine_class.__name__}.{name} has type=")
 
 
-def _check_module(kind: type[StateMachine]) -> None:
+def _check_module(machine_class: type[StateMachine]) -> None:
     """Refuses a class with ``version=`` whose previous version is defined in another module. The inherited
     methods would run without the rewriting that keeps replicas equal."""
-    for one in kind.__bases__:
-        if is_machine(one) and machine_name(one) == machine_name(kind) and one.__module__ != kind.__module__:
+    for base in machine_class.__bases__:
+        if (
+            is_machine(base)
+            and machine_name(base) == machine_name(machine_class)
+            and base.__module__ != machine_class.__module__
+        ):
             raise OldRule(
-                f"{kind.__name__} is in {kind.__module__}, but its previous version is in {one.__module__}: "
+                f"{machine_class.__name__} is in {machine_class.__module__}, but its previous version is in {base.__module__}: "
                 "move it there, since nodes check only the methods in a class's own module"
             )
 
 
-def _seal(kind: type[StateMachine], module: ModuleType, tree: ast.Module) -> dict[str, str]:
+def _seal(machine_class: type[StateMachine], module: ModuleType, tree: ast.Module) -> dict[str, str]:
     """Computes the seal of a class. Raises :class:`OldRule` if that fails or the seal is too large."""
     try:
-        seal = seal_of(kind, module, tree)
+        seal = seal_of(machine_class, module, tree)
     except LostAssert as error:
         raise OldRule(
-            f"{error} uses assert or __debug__, so {kind.__name__} would have other results on this node: "
+            f"{error} uses assert or __debug__, so {machine_class.__name__} would have other results on this node: "
             "start it without PYTHONOPTIMIZE and python -O"
         ) from None
     except Exception as error:  # Sealing imports the project's modules, which may raise anything.
-        raise OldRule(f"{kind.__name__} uses a module that cannot be imported: {error!r}") from error
+        raise OldRule(f"{machine_class.__name__} uses a module that cannot be imported: {error!r}") from error
     if len(ascii(seal)) > SEAL_BYTES_MAX:
         raise OldRule(
-            f"{kind.__name__} reaches {len(seal) - 1} top-level names of its project, too many to check for "
+            f"{machine_class.__name__} reaches {len(seal) - 1} top-level names of its project, too many to check for "
             "edits: let it use fewer, or install some modules as a library"
         )
     return seal
@@ -136,7 +140,7 @@ def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
     except ImportError as error:
         raise BadMachine(f"the module {name} cannot be imported: {error}") from error
     if spec is None or spec.origin is None or not spec.origin.endswith(".py"):
-        raise missing_module(name)
+        raise make_missing_module_error(name)
     path = Path(spec.origin)
     tree = _parsed(path, name)
     module = ModuleType(name)
@@ -150,7 +154,7 @@ def _compiled(name: str) -> tuple[ModuleType, ast.Module]:
     try:
         exec(code, vars(module))
     except Exception as error:
-        raise import_failure(name, error) from error
+        raise make_import_error(name, error) from error
     finally:
         ALLOWS_RENAMING.reset(token)
         if is_new:
@@ -171,7 +175,7 @@ def _parsed(path: Path, module: str) -> ast.Module:
         line_number, text = problems[0]
         more = f" ({len(problems) - 1} more)" if len(problems) > 1 else ""
         raise OldRule(f"{path}, line {line_number}: {text}{more}")
-    for place, line_number, text in sorted(search.doubts()):
-        warnings.warn_explicit(text, UserWarning, str(place), line_number)
+    for source_path, line_number, text in sorted(search.doubts()):
+        warnings.warn_explicit(text, UserWarning, str(source_path), line_number)
     SOURCES.add(str(path))
     return search.tree

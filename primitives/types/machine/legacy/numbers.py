@@ -80,14 +80,14 @@ def _narrowed(items: Any, item: Any) -> tuple[Any, Any]:
     if kind is float or kind is Decimal or kind is Fraction:
         low, high = sorted((items[0], items[-1]))
         is_whole = item == item and low <= item <= high and int(item) == item  # NaN has no order.
-        whole = int(item) if is_whole else None
+        as_integer = int(item) if is_whole else None
     elif kind.__eq__ is int.__eq__:
-        whole = operator.index(item)
+        as_integer = operator.index(item)
     elif any(kind.__eq__ is one.__eq__ for one in _NO_NUMBERS):
-        whole = None
+        as_integer = None
     else:
         return items, item
-    return (items, whole) if whole is not None and whole in items else (range(0), item)
+    return (items, as_integer) if as_integer is not None and as_integer in items else (range(0), item)
 
 
 # --- Functions that make huge numbers -----------------------------------------------------------------------
@@ -96,8 +96,8 @@ def _narrowed(items: Any, item: Any) -> tuple[Any, Any]:
 def guarded(function: Any) -> Any:
     """Wraps ``function`` in a check of its arguments if it can produce a huge number. Returns any other
     function unchanged."""
-    for known, check in _CHECKS:
-        if function is known:
+    for risky_function, check in _CHECKS:
+        if function is risky_function:
             return partial(_checked, function, check)
     return function
 
@@ -116,16 +116,16 @@ def _checked(steps_function: Any, steps_check: Any, *arguments: Any, **named: An
 def _rounds_to_zero(arguments: tuple[Any, ...], named: dict[str, Any]) -> bool:
     """Whether ``round`` gets an integer and an ``ndigits`` so negative that the result is 0. Python would
     first compute that huge power of ten."""
-    given = dict(zip(("number", "ndigits"), arguments, strict=False)) | named
-    kinds = {name: type(value) for name, value in given.items()}
+    bound_arguments = dict(zip(("number", "ndigits"), arguments, strict=False)) | named
+    kinds = {name: type(value) for name, value in bound_arguments.items()}
     if len(arguments) + len(named) != 2 or kinds != {"number": int, "ndigits": int}:
         return False
-    return bool(-given["ndigits"] > given["number"].bit_length())
+    return bool(-bound_arguments["ndigits"] > bound_arguments["number"].bit_length())
 
 
-def _refuse_above(size: Any, most: int, unit: str) -> None:
-    if size > most:
-        raise BrokeRule(f"a step would compute a number of over {most} {unit}: check the arguments first")
+def _refuse_above(size: Any, limit: int, unit: str) -> None:
+    if size > limit:
+        raise BrokeRule(f"a step would compute a number of over {limit} {unit}: check the arguments first")
 
 
 def _check_integer(number: Any) -> None:

@@ -109,12 +109,12 @@ def _is_unpacking(node: ast.expr) -> bool:
 
 def counting(tree: ast.Module) -> ast.Module:
     """Adds a step counter to each loop and function of ``tree``, in place, and returns the tree."""
-    start = int(ast.get_docstring(tree) is not None)
-    start += sum(isinstance(one, ast.ImportFrom) and one.module == "__future__" for one in tree.body)
+    insert_index = int(ast.get_docstring(tree) is not None)
+    insert_index += sum(isinstance(one, ast.ImportFrom) and one.module == "__future__" for one in tree.body)
     # Bind the portable `sum` at the top, so that a `sum` defined by the module overrides it.
-    tree.body.insert(start, ast.Assign([ast.Name("sum", ast.Store())], _steps("portable_sum")))
-    counted: ast.Module = ast.fix_missing_locations(_Counting(imports(tree)).visit(tree))
-    return counted
+    tree.body.insert(insert_index, ast.Assign([ast.Name("sum", ast.Store())], _steps("portable_sum")))
+    instrumented: ast.Module = ast.fix_missing_locations(_Counting(imports(tree)).visit(tree))
+    return instrumented
 
 
 class _Counting(ast.NodeTransformer):
@@ -125,10 +125,10 @@ class _Counting(ast.NodeTransformer):
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
         self.generic_visit(node)
-        has_text = ast.get_docstring(node, clean=False) is not None
-        text, body = node.body[:has_text], node.body[has_text:]
-        guarded = ast.Try(body or [ast.Pass()], [], [], [ast.Expr(_call("leave"))])
-        node.body = [*text, ast.Expr(_call("enter")), guarded]
+        has_docstring = ast.get_docstring(node, clean=False) is not None
+        docstring, body = node.body[:has_docstring], node.body[has_docstring:]
+        try_finally = ast.Try(body or [ast.Pass()], [], [], [ast.Expr(_call("leave"))])
+        node.body = [*docstring, ast.Expr(_call("enter")), try_finally]
         return node
 
     def visit_For(self, node: ast.For) -> ast.AST:
@@ -164,10 +164,10 @@ class _Counting(ast.NodeTransformer):
         function = node.func
         name = name_of(function)
         check = _CHECKS.get(name, "")
-        meaning = meaning_of(self._imported, function)
-        if meaning in _READERS:
-            check = "gathered" if meaning.startswith("collections.") else "settled"
-        elif meaning == "itertools.chain.from_iterable":
+        full_name = meaning_of(self._imported, function)
+        if full_name in _READERS:
+            check = "gathered" if full_name.startswith("collections.") else "settled"
+        elif full_name == "itertools.chain.from_iterable":
             check = "each_settled"
         if check:
             node.args = [one if isinstance(one, ast.Starred) else _call(check, one) for one in node.args]
@@ -175,13 +175,13 @@ class _Counting(ast.NodeTransformer):
             node.args = [_call("shown", node.args[0]), _call("spec", node.args[1])]
         elif name == "pow" and len(node.args) == 2 and not node.keywords:
             return ast.copy_location(_operation("pow", *node.args), node)
-        elif (meaning.rpartition(".")[2] or name) in GUARDED and not _has_stars(node):
+        elif (full_name.rpartition(".")[2] or name) in GUARDED and not _has_stars(node):
             node.func = _call("guarded", function)
         elif isinstance(function, ast.Attribute) and function.attr == "format":
             node.func, node.args = _steps("formatted"), [function.value, *node.args]
         elif isinstance(function, ast.Attribute) and not node.keywords:
-            shows = function.attr in _SHOWING and node.args
-            if shows or (function.attr == "pop" and not node.args):
+            needs_check = function.attr in _SHOWING and node.args
+            if needs_check or (function.attr == "pop" and not node.args):
                 method = ast.Constant(function.attr)
                 return ast.copy_location(_call("method", function.value, method, *node.args), node)
             if function.attr in ("count", "index") and not _has_stars(node):
@@ -212,13 +212,13 @@ class _Counting(ast.NodeTransformer):
         if name is None or isinstance(getattr(node.target, "slice", None), ast.Slice):
             return node
         # The parts of the target are computed once, as in the original statement.
-        before: list[ast.stmt] = []
+        setup_statements: list[ast.stmt] = []
 
-        def once(part: ast.expr, name: str) -> ast.expr:
-            before.append(ast.Assign([ast.Name(name, ast.Store())], part))
+        def evaluate_once(part: ast.expr, name: str) -> ast.expr:
+            setup_statements.append(ast.Assign([ast.Name(name, ast.Store())], part))
             return ast.Name(name, ast.Load())
 
-        def target(context: ast.expr_context) -> ast.expr:
+        def build_target(context: ast.expr_context) -> ast.expr:
             if isinstance(node.target, ast.Attribute):
                 return ast.Attribute(owner, node.target.attr, context)
             if isinstance(node.target, ast.Subscript):
@@ -226,11 +226,14 @@ class _Counting(ast.NodeTransformer):
             return ast.Name(node.target.id, context)
 
         if not isinstance(node.target, ast.Name):
-            owner = once(node.target.value, "steps_owner")
+            owner = evaluate_once(node.target.value, "steps_owner")
         if isinstance(node.target, ast.Subscript):
-            key = once(node.target.slice, "steps_key")
-        value = _operation(f"i{name}", target(ast.Load()), node.value)
-        return [ast.copy_location(one, node) for one in (*before, ast.Assign([target(ast.Store())], value))]
+            key = evaluate_once(node.target.slice, "steps_key")
+        value = _operation(f"i{name}", build_target(ast.Load()), node.value)
+        return [
+            ast.copy_location(one, node)
+            for one in (*setup_statements, ast.Assign([build_target(ast.Store())], value))
+        ]
 
     def visit_Starred(self, node: ast.Starred) -> ast.AST:
         self.generic_visit(node)
@@ -240,10 +243,10 @@ class _Counting(ast.NodeTransformer):
 
     def visit_Assign(self, node: ast.Assign) -> ast.AST:
         self.generic_visit(node)
-        unpacking = [one for one in node.targets if isinstance(one, (ast.List, ast.Tuple))]
-        if unpacking:
+        unpacking_targets = [one for one in node.targets if isinstance(one, (ast.List, ast.Tuple))]
+        if unpacking_targets:
             node.value = _call("ordered", node.value)
-            if any(_is_unpacking(part) for one in unpacking for part in one.elts):
+            if any(_is_unpacking(part) for one in unpacking_targets for part in one.elts):
                 node.value = _call("each_settled", node.value)
         elif any(isinstance(getattr(one, "slice", None), ast.Slice) for one in node.targets):
             node.value = _call("settled", node.value)

@@ -38,18 +38,18 @@ class LostAssert(Exception):
     top-level name that contains it."""
 
 
-def seal_of(kind: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
+def seal_of(machine_class: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
     """Computes a class's seal: a hash for each qualified name that the class reaches, plus the name of its
     module under the key ``""``. ``tree`` is the source of ``module``. Raises :class:`LostAssert`."""
-    names = [name for name, one in vars(module).items() if one is kind]
-    project = _Project(kind, module, tree)
-    waiting: list[tuple[str, Dotted]]
-    waiting = [(module.__name__, (kind.__name__ if kind.__name__ in names else names[0],))]
-    seen = set(waiting)
-    while waiting:
-        reached = set(project.visit(*waiting.pop())) - seen
-        seen |= reached
-        waiting += reached
+    names = [name for name, one in vars(module).items() if one is machine_class]
+    project = _Project(machine_class, module, tree)
+    to_visit: list[tuple[str, Dotted]]
+    to_visit = [(module.__name__, (machine_class.__name__ if machine_class.__name__ in names else names[0],))]
+    seen = set(to_visit)
+    while to_visit:
+        new_names = set(project.visit(*to_visit.pop())) - seen
+        seen |= new_names
+        to_visit += new_names
     if sys.flags.optimize and project.asserting:
         raise LostAssert(min(project.asserting))
     return {"": module.__name__, **project.hashes()}
@@ -65,13 +65,13 @@ class _Source:
         self.body: Final = body
         functions = {one.name: one for one in body if isinstance(one, ast.FunctionDef)}
         modules = syntax.bound(one for one in body if isinstance(one, ast.Import))
-        for one in body:
-            for name in syntax.bound([one]) | syntax.changed(one, functions, modules):
-                self.statements.setdefault(name, []).append(one)
+        for statement in body:
+            for name in syntax.bound([statement]) | syntax.changed(statement, functions, modules):
+                self.statements.setdefault(name, []).append(statement)
         self.stars: Final = [
             target[:-1]
-            for one in self.statements.pop("*", [])
-            for name, target in syntax.imported(one, package)
+            for statement in self.statements.pop("*", [])
+            for name, target in syntax.imported(statement, package)
             if name == "*"
         ]
 
@@ -79,11 +79,11 @@ class _Source:
 class _Project:
     """Follows names through the modules of a class's project, and collects their hashes."""
 
-    def __init__(self, kind: type, module: ModuleType, tree: ast.Module) -> None:
+    def __init__(self, machine_class: type, module: ModuleType, tree: ast.Module) -> None:
         self.asserting: Final[set[str]] = set()
         self._forms: Final[dict[str, list[str]]] = {}
         self._held: Final[dict[str, set[str]]] = {}
-        self._kind: Final = kind
+        self._kind: Final = machine_class
         self._module: Final = module
         self._sources: Final[dict[str, _Source | None]] = {}
         self._add(module.__name__, tree, module.__spec__.parent if module.__spec__ else "")
@@ -101,7 +101,7 @@ class _Project:
             return
         # Import the module now. Otherwise an import inside a method would read the file later, perhaps after
         # a deployment has changed it.
-        loaded = self._module if module == self._module.__name__ else import_module(module)
+        module_object = self._module if module == self._module.__name__ else import_module(module)
         if not dotted:  # The module itself is a value, as in getattr(rules, name).
             yield from ((module, (name,)) for name in source.statements)
             return
@@ -109,25 +109,25 @@ class _Project:
         statements = source.statements.get(name, [])
         targets = [(*star, name) for star in source.stars if _offers(".".join(star), name)]
         forms = []
-        own = (*module.split("."), name)
-        key = ".".join(own)
-        for one in statements:
-            imported = list(syntax.imported(one, source.package))
-            if not isinstance(one, (ast.ClassDef, ast.FunctionDef)):
+        name_parts = (*module.split("."), name)
+        key = ".".join(name_parts)
+        for statement in statements:
+            imported = list(syntax.imported(statement, source.package))
+            if not isinstance(statement, (ast.ClassDef, ast.FunctionDef)):
                 targets += [target for alias, target in imported if alias == name]
-            if not isinstance(one, (ast.Import, ast.ImportFrom)):
-                forms.append(syntax.form(one))
-                yield from self._used(key, module, source, one)
+            if not isinstance(statement, (ast.Import, ast.ImportFrom)):
+                forms.append(syntax.form(statement))
+                yield from self._used(key, module, source, statement)
         self._held.setdefault(key, set())
         if forms:
-            yield from self._visit_value(key, vars(loaded).get(name), rest, statements)
+            yield from self._visit_value(key, vars(module_object).get(name), rest, statements)
         if source.package == module and self._source(key) is not None:
             # After `from .tax import tax`, the package's name stands for the function as well as the module.
-            inner = [one for one in targets if one[: len(own)] == own]
-            yield from ((key, one[len(own) :] + rest) for one in inner)
-            if rest or not inner:
+            submodule_targets = [one for one in targets if one[: len(name_parts)] == name_parts]
+            yield from ((key, one[len(name_parts) :] + rest) for one in submodule_targets)
+            if rest or not submodule_targets:
                 yield key, rest
-            targets = [one for one in targets if one not in inner]
+            targets = [one for one in targets if one not in submodule_targets]
         yield from ((one[0], one[1:] + rest) for one in targets)
         forms += dict.fromkeys(".".join(one) for one in targets)
         if forms:
@@ -141,35 +141,39 @@ class _Project:
         if any(map(syntax.is_optimized_away, ast.walk(statement))):
             self.asserting.add(key)
         imported = list(syntax.imported(statement, source.package))
-        for used, is_global in syntax.used(statement):
+        for dotted_name, is_global in syntax.used(statement):
             if is_global:
-                yield module, used
-            yield from ((to[0], to[1:] + used[1:]) for alias, to in imported if alias == used[0])
+                yield module, dotted_name
+            yield from (
+                (target[0], target[1:] + dotted_name[1:])
+                for alias, target in imported
+                if alias == dotted_name[0]
+            )
 
     def _visit_value(
         self, key: str, value: object, rest: Dotted, statements: list[ast.stmt]
     ) -> Iterator[tuple[str, Dotted]]:
         """Adds the run-time contents of ``value`` to the hash of ``key``. Yields the names of the code that
         those contents refer to."""
-        contents, held = Contents(self._module.__name__, self._is_project), self._held[key]
-        held.update(contents.held(key, value, rest))
+        contents, content_texts = Contents(self._module.__name__, self._is_project), self._held[key]
+        content_texts.update(contents.held(key, value, rest))
         if isinstance(value, type):
             body = [part for one in statements if isinstance(one, ast.ClassDef) for part in one.body]
             for name in syntax.bound(body):
-                held.update(name + one for one in contents.held(name, vars(value).get(name)))
+                content_texts.update(name + one for one in contents.held(name, vars(value).get(name)))
         yield from contents.names
         for module, line in contents.lines:
             source = self._source(module)
             assert source is not None
-            for one in source.body:
-                if not syntax.has_line(one, line):
+            for statement in source.body:
+                if not syntax.has_line(statement, line):
                     continue
-                if isinstance(one, (ast.ClassDef, ast.FunctionDef)):
-                    yield module, (one.name,)
+                if isinstance(statement, (ast.ClassDef, ast.FunctionDef)):
+                    yield module, (statement.name,)
                 # The statement may bind no name, like register(lambda x: x // 2).
-                elif one not in statements:
-                    held.add(syntax.form(one))
-                    yield from self._used(key, module, source, one)
+                elif statement not in statements:
+                    content_texts.add(syntax.form(statement))
+                    yield from self._used(key, module, source, statement)
 
     def _is_project(self, module: object) -> bool:
         try:
@@ -194,8 +198,8 @@ class _Project:
 
 def _offers(module: str, name: str) -> bool:
     """Whether ``from module import *`` has bound ``name``."""
-    loaded = getattr(sys.modules.get(module), "__dict__", {})
-    return name in loaded.get("__all__", () if name.startswith("_") else loaded)
+    namespace = getattr(sys.modules.get(module), "__dict__", {})
+    return name in namespace.get("__all__", () if name.startswith("_") else namespace)
 
 
 def _tree(spec: ModuleSpec) -> ast.Module:

@@ -2,7 +2,7 @@
 process, since Python hashes texts and bytes differently in each. Even the order of numbers depends on whether
 Python read their module from its cache.
 
-``loading.py`` puts these functions into the source of a machine's module.
+``rewriting.py`` puts these functions into the source of a machine's module.
 """
 
 from __future__ import annotations

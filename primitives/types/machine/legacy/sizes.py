@@ -1,7 +1,7 @@
 """Refuses single steps of users' machines that would take very long or much memory, such as ``"-" * n`` for a
 large ``n``. They would stop every replica, and again after each restart, since the call is in the log.
 
-``loading.py`` puts these functions into the source of a machine's module.
+``rewriting.py`` puts these functions into the source of a machine's module.
 """
 
 from __future__ import annotations
@@ -47,15 +47,15 @@ def capped(items: Any) -> Any:
     if isinstance(items, range):
         limit((items.stop - items.start) // items.step)
     elif hasattr(type(items), "__next__"):
-        left = repeat(True, SIZE_MAX + 1)
-        return chain(compress(items, left), _stopped(left))
+        budget = repeat(True, SIZE_MAX + 1)
+        return chain(compress(items, budget), _stopped(budget))
     return items
 
 
-def _stopped(left: repeat[bool]) -> Iterator[Any]:
+def _stopped(budget: repeat[bool]) -> Iterator[Any]:
     """An empty iterator, chained after the real elements, that raises BrokeRule if they have used up
-    ``left``."""
-    if not operator.length_hint(left):
+    ``budget``."""
+    if not operator.length_hint(budget):
         raise BrokeRule(f"a step would read more than {SIZE_MAX} elements")
     yield from ()
 
@@ -119,13 +119,13 @@ def _check_method(owner: Any, name: str, arguments: tuple[Any, ...]) -> None:
 
 def _check_percent(template: str | bytes, values: Any) -> None:
     text = template if isinstance(template, str) else template.decode("latin-1")
-    given = iter(values if isinstance(values, tuple) else (values,))
-    for found in _PERCENT.finditer(text):
-        for size in (found["width"], found["digits"]):
+    remaining_values = iter(values if isinstance(values, tuple) else (values,))
+    for match in _PERCENT.finditer(text):
+        for size in (match["width"], match["digits"]):
             if size:
-                limit(abs(next(given)) if size == "*" else int(size[:20]))
-        if found["kind"] != "%" and not found["key"]:
-            next(given)
+                limit(abs(next(remaining_values)) if size == "*" else int(size[:20]))
+        if match["kind"] != "%" and not match["key"]:
+            next(remaining_values)
 
 
 def _only_broken_rules(check: Callable[..., object], *arguments: Any) -> None:
@@ -145,16 +145,16 @@ def _only_broken_rules(check: Callable[..., object], *arguments: Any) -> None:
 def operate(name: str, left: Any, right: Any) -> Any:
     """Checks the size of the result, and applies ``*``, ``**`` or ``<<``, or an in-place form. ``name`` is
     the function's name in the ``operator`` module."""
-    kind = name.removeprefix("i")
-    if kind == "mul":
-        for one, times in ((left, right), (right, left)):
-            if isinstance(one, (str, bytes, bytearray, list, tuple)) and isinstance(times, int):
-                limit(len(one) * times)
+    base_name = name.removeprefix("i")
+    if base_name == "mul":
+        for sequence, times in ((left, right), (right, left)):
+            if isinstance(sequence, (str, bytes, bytearray, list, tuple)) and isinstance(times, int):
+                limit(len(sequence) * times)
     if isinstance(left, int) and isinstance(right, int):
         bits = left.bit_length()
-        if kind == "mul":
+        if base_name == "mul":
             limit(bits + right.bit_length(), BITS_MAX)
-        elif kind == "lshift":
+        elif base_name == "lshift":
             limit(bits + right, BITS_MAX)
         elif bits > 1:
             limit(bits * right, BITS_MAX)

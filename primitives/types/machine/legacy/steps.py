@@ -1,7 +1,7 @@
 """Counts the steps of a call to a user's machine, so that an endless loop ends in the same place on every
 replica.
 
-``loading.py`` puts the functions of this file into the source of the machine's module, and those of
+``rewriting.py`` puts the functions of this file into the source of the machine's module, and those of
 ``sizes.py``, ``numbers.py``, ``sets.py`` and ``sums.py`` that it imports.
 """
 

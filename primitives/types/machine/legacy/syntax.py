@@ -23,9 +23,9 @@ def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
     read the annotations of a class's fields, so those are kept, except in the classes named in
     ``machines``."""
     tree = deepcopy(tree)
-    waiting: list[ast.AST] = [tree]
-    while waiting:
-        node = waiting.pop()
+    to_visit: list[ast.AST] = [tree]
+    while to_visit:
+        node = to_visit.pop()
         has_fields = False
         if isinstance(node, ast.ClassDef) and node.name not in machines:
             has_fields = bool(node.bases or node.decorator_list or node.keywords)
@@ -34,26 +34,26 @@ def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
                 setattr(node, field, None)
             elif field in ("body", "finalbody", "orelse") and isinstance(value, list):
                 setattr(node, field, list(_effective(value, has_fields=has_fields)))
-        waiting += ast.iter_child_nodes(node)
+        to_visit += ast.iter_child_nodes(node)
     return tree.body
 
 
 def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
     """Yields the statements of ``body`` that have an effect on a node. Annotations are kept only if
     ``has_fields``."""
-    for one in body:
-        match one:
+    for statement in body:
+        match statement:
             case ast.Pass() | ast.Expr(value=ast.Constant()):
                 pass
-            case ast.If() if _NEVER.fullmatch(ast.unparse(one.test)):
-                yield from _effective(one.orelse, has_fields=has_fields)
+            case ast.If() if _NEVER.fullmatch(ast.unparse(statement.test)):
+                yield from _effective(statement.orelse, has_fields=has_fields)
             case ast.AnnAssign() if has_fields:
-                yield one
+                yield statement
             case ast.AnnAssign():
-                if one.value is not None:
-                    yield ast.copy_location(ast.Assign([one.target], one.value), one)
+                if statement.value is not None:
+                    yield ast.copy_location(ast.Assign([statement.target], statement.value), statement)
             case _:
-                yield one
+                yield statement
 
 
 def form(node: object) -> str:
@@ -121,10 +121,10 @@ def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modul
     for call in _calls(nodes):
         function = functions.get(_root(call))
         if function is not None:
-            inside = list(ast.walk(function))
-            shared = {name[0] for name, is_global in used(function) if is_global}
-            names |= _changed_by(inside, modules) & shared
-            names.update(name for one in inside if isinstance(one, ast.Global) for name in one.names)
+            function_nodes = list(ast.walk(function))
+            global_names = {name[0] for name, is_global in used(function) if is_global}
+            names |= _changed_by(function_nodes, modules) & global_names
+            names.update(name for one in function_nodes if isinstance(one, ast.Global) for name in one.names)
     for node in nodes:
         match node:
             case ast.Expr(ast.Call(ast.Name(name), arguments)) if name in functions or name == "setattr":
@@ -161,11 +161,13 @@ def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[D
     if name := _dotted(node):
         yield name, name[0] not in local
         return
-    inner, inside = local, list[ast.AST]()
+    inner_locals, body_nodes = local, list[ast.AST]()
     if isinstance(node, _FUNCTIONS):
-        inside += [node.body] if isinstance(node, ast.Lambda) else node.body
-        shared = {name for one in _in_scope(inside) if isinstance(one, ast.Global) for name in one.names}
-        inner = (local | bound([node.args, *inside])) - shared
+        body_nodes += [node.body] if isinstance(node, ast.Lambda) else node.body
+        global_names = {
+            name for one in _in_scope(body_nodes) if isinstance(one, ast.Global) for name in one.names
+        }
+        inner_locals = (local | bound([node.args, *body_nodes])) - global_names
     elif isinstance(node, _COMPREHENSIONS):
         yield from used(node.generators[0].iter, local)
         local |= bound(one.target for one in node.generators)
@@ -173,7 +175,7 @@ def used(node: ast.AST, local: frozenset[str] = frozenset()) -> Iterator[tuple[D
         texts = (str(one.value) for one in ast.walk(node.annotation) if isinstance(one, ast.Constant))
         yield from ((tuple(one.split(".")), True) for one in _NAME.findall(" ".join(texts)))
     for part in ast.iter_child_nodes(node):
-        yield from used(part, inner if part in inside else local)
+        yield from used(part, inner_locals if part in body_nodes else local)
 
 
 def _dotted(node: ast.AST) -> Dotted:
@@ -187,11 +189,11 @@ def imported(statement: ast.stmt, package: str) -> Iterator[tuple[str, Dotted]]:
     """Yields each name that an import within the statement binds, and what it stands for."""
     for node in ast.walk(statement):
         if isinstance(node, ast.Import):
-            for one in node.names:
-                parts = tuple(one.name.split("."))
-                yield (one.asname, parts) if one.asname else (parts[0], parts[:1])
+            for alias in node.names:
+                parts = tuple(alias.name.split("."))
+                yield (alias.asname, parts) if alias.asname else (parts[0], parts[:1])
         elif isinstance(node, ast.ImportFrom):
-            above = package.split(".")[: package.count(".") + 2 - node.level] if node.level else []
+            parent_parts = package.split(".")[: package.count(".") + 2 - node.level] if node.level else []
             module = node.module.split(".") if node.module else []
-            for one in node.names:
-                yield one.asname or one.name, (*above, *module, one.name)
+            for alias in node.names:
+                yield alias.asname or alias.name, (*parent_parts, *module, alias.name)

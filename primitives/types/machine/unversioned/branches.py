@@ -30,8 +30,8 @@ def sources_of(kind: type) -> Sources:
     members = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
     methods = [one for one in members if inspect.isfunction(one)]
     paths = set(map(inspect.getfile, methods))
-    for named in (one.__globals__.get(name) for one in methods for name in one.__code__.co_names):
-        module = inspect.getmodule(named) if inspect.isfunction(named) else named
+    for referenced in (one.__globals__.get(name) for one in methods for name in one.__code__.co_names):
+        module = inspect.getmodule(referenced) if inspect.isfunction(referenced) else referenced
         if inspect.ismodule(module) and module.__name__.partition(".")[0] not in _LIBRARIES:
             paths.add(getattr(module, "__file__", None) or "")
     return {path: Path(path).read_bytes() for path in paths if Path(path).is_file()}
@@ -54,18 +54,18 @@ def definition(function: Any, sources: Sources) -> ast.FunctionDef | None:
 def reached(method: Any, kind: type, former: int, sources: Sources) -> set[object]:
     """Returns identifiers of the statements that ``method`` may run in the class ``kind`` when it converts
     from version ``former``."""
-    found: set[object] = set()
-    _Walk(kind, sources, found, 0).enter(method, [kind, former], {})
-    return found
+    statements: set[object] = set()
+    _Walk(kind, sources, statements, 0).enter(method, [kind, former], {})
+    return statements
 
 
 class _Walk:
     """Statically traces one function call, and records the statements that it may run for a given version."""
 
-    def __init__(self, kind: type, sources: Sources, found: set[object], depth: int) -> None:
+    def __init__(self, kind: type, sources: Sources, statements: set[object], depth: int) -> None:
         self._kind: Final = kind
         self._sources: Final = sources
-        self._found: Final = found
+        self._found: Final = statements
         self._depth: Final = depth
         self._names: dict[str, Any] = {}
         """The variables whose values are known. ``self`` is represented by the class."""
@@ -81,18 +81,18 @@ class _Walk:
             return
         function = inspect.unwrap(function)
         parameters = [one.arg for one in (*tree.args.posonlyargs, *tree.args.args)]
-        given = dict(zip(parameters, arguments, strict=False)) | named
-        self._versions = {name: value for name, value in given.items() if type(value) is int}
+        bound_arguments = dict(zip(parameters, arguments, strict=False)) | named
+        self._versions = {name: value for name, value in bound_arguments.items() if type(value) is int}
         self._names = {**function.__globals__, **inspect.getclosurevars(function).nonlocals}
-        self._names |= {name: value for name, value in given.items() if value is self._kind}
+        self._names |= {name: value for name, value in bound_arguments.items() if value is self._kind}
         self._place = function.__qualname__
         self._follow(tree.body)
 
     def _depends(self, node: ast.AST) -> bool:
         """Whether ``node`` uses a variable derived from the version, or a ``VERSION`` attribute."""
         return any(
-            getattr(one, "id", "") in self._versions or getattr(one, "attr", "") == "VERSION"
-            for one in ast.walk(node)
+            getattr(child, "id", "") in self._versions or getattr(child, "attr", "") == "VERSION"
+            for child in ast.walk(node)
         )
 
     def _value(self, node: ast.expr) -> Any:
@@ -188,19 +188,22 @@ class _Walk:
     def _call(self, node: ast.Call) -> None:
         """Traces into a called function, passing on the arguments that are ``self`` or depend on the
         version."""
-        def passed(one: ast.expr) -> Any:
-            value = self._value(one)
-            return value if value is self._kind or self._depends(one) else _UNKNOWN
 
-        function, arguments = self._value(node.func), [passed(one) for one in node.args]
+        def evaluate_argument(argument: ast.expr) -> Any:
+            value = self._value(argument)
+            return value if value is self._kind or self._depends(argument) else _UNKNOWN
+
+        function, arguments = self._value(node.func), [evaluate_argument(one) for one in node.args]
         if isinstance(node.func, ast.Attribute) and not any(one is self._kind for one in arguments):
             is_super = ast.unparse(node.func.value).startswith("super(")
             if is_super:
                 function = getattr(super(self._names["__class__"], self._kind), node.func.attr, _UNKNOWN)
             if is_super or self._value(node.func.value) is self._kind:
                 arguments.insert(0, self._kind)
-        named = {one.arg or "": passed(one.value) for one in node.keywords}
-        _Walk(self._kind, self._sources, self._found, self._depth + 1).enter(function, arguments, named)
+        keyword_arguments = {one.arg or "": evaluate_argument(one.value) for one in node.keywords}
+        _Walk(self._kind, self._sources, self._found, self._depth + 1).enter(
+            function, arguments, keyword_arguments
+        )
 
 
 def _as_conditions(node: ast.Match) -> list[ast.stmt]:
@@ -211,6 +214,8 @@ def _as_conditions(node: ast.Match) -> list[ast.stmt]:
         test = ast.Compare(
             node.subject, [ast.In() if values else ast.NotIn()], [ast.List(values, ast.Load())]
         )
-        guarded = ast.BoolOp(ast.And(), [ast.copy_location(test, case.pattern), *filter(None, [case.guard])])
-        rest = [ast.If(guarded, case.body, rest)]
+        condition = ast.BoolOp(
+            ast.And(), [ast.copy_location(test, case.pattern), *filter(None, [case.guard])]
+        )
+        rest = [ast.If(condition, case.body, rest)]
     return rest

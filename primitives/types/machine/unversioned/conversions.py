@@ -43,7 +43,9 @@ class _Conversion:
         """The names of the attributes of ``self`` (tables and methods) that the conversion method uses."""
         nodes = ast.walk(definition(self.method, self._sources) or ast.Pass())
         return {
-            one.attr for one in nodes if isinstance(one, ast.Attribute) and ast.unparse(one.value) == "self"
+            node.attr
+            for node in nodes
+            if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self"
         }
 
     def only_calls(self, kind: type) -> bool:
@@ -57,10 +59,12 @@ class _Conversion:
         if not self.only_calls(kind):
             return False
         sources = sources_of(kind)
-        others = [one for base in kind.__mro__ for name, one in vars(base).items() if name != "upgraded"]
-        trees = (definition(one, sources) for one in others if inspect.isfunction(one))
+        other_members = [
+            one for base in kind.__mro__ for name, one in vars(base).items() if name != "upgraded"
+        ]
+        trees = (definition(one, sources) for one in other_members if inspect.isfunction(one))
         used = {getattr(node, "attr", "") for tree in trees if tree for node in ast.walk(tree)} | {"after"}
-        used |= {one.__name__ for one in others if hasattr(one, KIND)}
+        used |= {one.__name__ for one in other_members if hasattr(one, KIND)}
         if used.isdisjoint(self.attributes):
             return True
         text = (
@@ -81,14 +85,18 @@ class _Conversion:
         version: int = self._kind.VERSION
         if not 1 < version <= former:
             return False
-        earlier = {version - 1} | {getattr(one, "VERSION", 1) for one in self._kind.__mro__} - {version}
-        return not self.reached(kind, former).difference(*(self.reached(self._kind, one) for one in earlier))
+        earlier_versions = {version - 1} | {getattr(one, "VERSION", 1) for one in self._kind.__mro__} - {
+            version
+        }
+        return not self.reached(kind, former).difference(
+            *(self.reached(self._kind, one) for one in earlier_versions)
+        )
 
 
 def _conversion(kind: Any) -> _Conversion | None:
     """Returns the wrapper record of a class's ``upgraded`` method, or None if the method is not wrapped."""
-    found: _Conversion | None = getattr(kind.upgraded, _CONVERSION, None)
-    return found
+    conversion: _Conversion | None = getattr(kind.upgraded, _CONVERSION, None)
+    return conversion
 
 
 def unwrapped(method: Any) -> Any:

@@ -11,7 +11,7 @@ from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE, deco
 from quorate.primitives.wire.records import U64
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.etcd.local_view import LocalView
-from quorate.shards.frontends.etcd.space import FIRST, KeySpace
+from quorate.shards.frontends.etcd.space import FIRST_REVISION, KeySpace
 from quorate.shards.frontends.etcd.wire.messages import ENUMERATIONS, Fields, Message
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -45,28 +45,28 @@ class Alarms:
         self._engine: Final = engine
         self._view: Final = view
 
-    def known(self) -> list[Alarm]:
+    def list_active(self) -> list[Alarm]:
         """Returns all active alarms that this node knows of, including the alarm for its own full disk."""
-        return self._with_disk(self.raised())
+        return self._add_disk_alarm(self.list_stored())
 
-    def raised(self) -> list[Alarm]:
+    def list_stored(self) -> list[Alarm]:
         """Returns the alarms stored in the key space, which stay raised until they are disarmed. The alarm
         for this node's full disk is not included."""
-        return _alarms(self._view.known().alarms)
+        return _to_alarms(self._view.known_state().alarms)
 
-    def _with_disk(self, alarms: list[Alarm]) -> list[Alarm]:
-        own = Alarm(int(self._engine.node), NO_SPACE)
-        return [*alarms, own] if self._engine.disk.shortage and own not in alarms else alarms
+    def _add_disk_alarm(self, alarms: list[Alarm]) -> list[Alarm]:
+        disk_alarm = Alarm(int(self._engine.node), NO_SPACE)
+        return [*alarms, disk_alarm] if self._engine.disk.shortage and disk_alarm not in alarms else alarms
 
-    async def listed(self, space: KeySpace, request: Message) -> Fields:
+    async def serve_get(self, space: KeySpace, request: Message) -> Fields:
         """Serves an ``Alarm`` request with the action GET: lists the active alarms."""
-        if self._view.has_alarms:
+        if self._view.supports_alarms:
             answer = await space.query(QueryOp.ALARMS, [])
-            revision, alarms = (FIRST, []) if answer is None else _decoded(answer.result)
+            revision, alarms = (FIRST_REVISION, []) if answer is None else _decode_result(answer.result)
         else:
             revision, alarms = (await space.state()).revision, []
-        found = [alarm for alarm in self._with_disk(alarms) if request.alarm in (0, alarm.kind)]
-        return _answer(space, revision, found)
+        matching = [alarm for alarm in self._add_disk_alarm(alarms) if request.alarm in (0, alarm.kind)]
+        return _make_response(space, revision, matching)
 
     async def change(self, space: KeySpace, request: Message) -> Fields:
         """Serves an ``Alarm`` request with the action ACTIVATE or DEACTIVATE: raises or disarms an alarm."""
@@ -74,23 +74,23 @@ class Alarms:
             text = f"alarm {request.alarm} with action {request.action}: raise or disarm NOSPACE or CORRUPT"
             raise Failure(Status.INVALID_ARGUMENT, f"etcdserver: unknown {text}")
         is_raised = request.action == ACTIVATE
-        if not request.alarm or not (is_raised or self._view.has_alarms):
-            return _answer(space, (await space.state()).revision, [])
-        if not self._view.has_alarms:
+        if not request.alarm or not (is_raised or self._view.supports_alarms):
+            return _make_response(space, (await space.state()).revision, [])
+        if not self._view.supports_alarms:
             raise Failure(Status.FAILED_PRECONDITION, _UPGRADE)
         member = request.memberID - _UNSIGNED if request.memberID >> 63 else request.memberID
         answer = await space.command(Op.ALARM, [member, request.alarm, is_raised])
-        return _answer(space, *_decoded(answer.result))
+        return _make_response(space, *_decode_result(answer.result))
 
 
-def _alarms(stored: Iterable[tuple[int, int]]) -> list[Alarm]:
+def _to_alarms(stored: Iterable[tuple[int, int]]) -> list[Alarm]:
     return [Alarm(member % _UNSIGNED, kind) for member, kind in stored]
 
 
-def _decoded(result: bytes) -> tuple[int, list[Alarm]]:
-    return U64.unpack_from(result)[0], _alarms(decode_alarms(result[U64.size :]))
+def _decode_result(result: bytes) -> tuple[int, list[Alarm]]:
+    return U64.unpack_from(result)[0], _to_alarms(decode_alarms(result[U64.size :]))
 
 
-def _answer(space: KeySpace, revision: int, alarms: list[Alarm]) -> Fields:
-    told = [{"memberID": alarm.member, "alarm": alarm.kind} for alarm in alarms]
-    return {"header": space.header(revision), "alarms": told}
+def _make_response(space: KeySpace, revision: int, alarms: list[Alarm]) -> Fields:
+    alarm_fields = [{"memberID": alarm.member, "alarm": alarm.kind} for alarm in alarms]
+    return {"header": space.header(revision), "alarms": alarm_fields}

@@ -15,16 +15,16 @@ from typing import Final
 import trio
 
 from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdFlag, EtcdRange
-from quorate.shards.frontends.etcd.space import FIRST, KeySpace
+from quorate.shards.frontends.etcd.space import FIRST_REVISION, KeySpace
 from quorate.shards.frontends.etcd.watching.changes import Batch
-from quorate.shards.frontends.etcd.watching.cursors import Follower
-from quorate.shards.frontends.etcd.watching.feed import Feed, patiently
+from quorate.shards.frontends.etcd.watching.cursors import Subscriber
+from quorate.shards.frontends.etcd.watching.feed import Feed, retry_read
 from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.etcd.wire.translation import encode_entry
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 
 
-def below(name: bytes) -> tuple[bytes, bytes]:
+def range_under(name: bytes) -> tuple[bytes, bytes]:
     """Returns the start and end of the key range with the prefix ``name/``."""
     return name + b"/", name + b"0"  # "0" is the byte after "/".
 
@@ -34,11 +34,11 @@ def created_at(entry: EtcdEntry) -> int:
     return entry.create_revision
 
 
-class _Candidates(Follower):
+class _Candidates(Subscriber):
     """A cached copy of the candidates of a lock or an election: the entries under its name, oldest first."""
 
     def __init__(self, name: bytes, feed: Feed) -> None:
-        super().__init__(*below(name), 0)
+        super().__init__(*range_under(name), 0)
         self._feed: Final = feed
         self._entries: OrderedDict[bytes, EtcdEntry] = OrderedDict()
         self._revision = 0
@@ -48,18 +48,18 @@ class _Candidates(Follower):
     def _first(self) -> EtcdEntry | None:
         return next(iter(self._entries.values()), None)
 
-    async def _read(self, space: KeySpace, flags: int = 0) -> None:
-        found = await patiently(partial(space.range, EtcdRange(self.start, self.end, flags=flags)))
-        self._feed.leave(self)
-        entries = sorted(found.page.entries, key=created_at)
+    async def _load(self, space: KeySpace, flags: int = 0) -> None:
+        result = await retry_read(partial(space.range, EtcdRange(self.start, self.end, flags=flags)))
+        self._feed.unsubscribe(self)
+        entries = sorted(result.page.entries, key=created_at)
         self._entries = OrderedDict((entry.key, entry) for entry in entries)
-        self._revision = found.revision
-        self.following = found.revision + 1
+        self._revision = result.revision
+        self.following = result.revision + 1
 
-    def _follow(self) -> None:
+    def _subscribe(self) -> None:
         if self.cursor is None:
             self._feed.begin(self._revision)
-            self._feed.follow(self)
+            self._feed.subscribe(self)
 
     def _apply(self, batch: Batch) -> None:
         for entry, is_removed, _ in batch.changes:
@@ -70,7 +70,7 @@ class _Candidates(Follower):
         self._revision = batch.revision
 
 
-class _Line(_Candidates):
+class _WaitQueue(_Candidates):
     """The calls at this node that wait for one lock or election. Only the first call is woken, and it wakes
     the next."""
 
@@ -82,7 +82,7 @@ class _Line(_Candidates):
         """The waiting calls, sorted. Each is (the create revision of the caller's key, a serial number, the
         parking lot in which it waits)."""
         self._serial: Final = count()
-        self._deleted = 0
+        self._deleted_up_to = 0
         """Callers' keys that were created at or before this revision belonged to a key space that has been
         deleted."""
 
@@ -93,17 +93,19 @@ class _Line(_Candidates):
         self._wake()
         return True
 
-    def lost(self, oldest: int) -> None:
+    def on_compacted(self, oldest: int) -> None:
         """Handles a gap in the event history: marks the cached candidates as stale, so that the first waiting
         call reads them again."""
         self._revision = 0
         self._wake()
 
-    def _is_turn(self, created: int) -> bool:
-        if created <= self._deleted:
+    def _is_turn(self, create_revision: int) -> bool:
+        if create_revision <= self._deleted_up_to:
             return True
         first = self._first
-        return self._revision >= created and (first is None or first.create_revision >= created)
+        return self._revision >= create_revision and (
+            first is None or first.create_revision >= create_revision
+        )
 
     def _wake(self) -> None:
         if self._waiting:
@@ -111,63 +113,63 @@ class _Line(_Candidates):
             if not self._revision or self._is_turn(created):
                 lot.unpark()
 
-    async def _know(self, space: KeySpace, created: int) -> None:
+    async def _ensure_loaded(self, space: KeySpace, created: int) -> None:
         """Reads the candidates from the key space, unless the change feed keeps them current or they already
         include the revision ``created``."""
         async with self._reading:
             if self.cursor is None and self._revision < created:
                 newest = max(created, self._waiting[-1][0] if self._waiting else 0)
-                await self._read(space, EtcdFlag.KEYS_ONLY)
-                if self._revision == FIRST:
-                    self._deleted = max(self._deleted, newest)
+                await self._load(space, EtcdFlag.KEYS_ONLY)
+                if self._revision == FIRST_REVISION:
+                    self._deleted_up_to = max(self._deleted_up_to, newest)
                 if self._waiting:
-                    self._follow()
+                    self._subscribe()
                     self._wake()
 
     async def wait(self, space: KeySpace, created: int) -> None:
-        """Waits until no candidate is older than the revision ``created``. See :meth:`Lines.wait` for the
-        errors."""
-        await self._know(space, created)
+        """Waits until no candidate is older than the revision ``created``. See :meth:`WaitQueues.wait` for
+        the errors."""
+        await self._ensure_loaded(space, created)
         if self._is_turn(created):
             return
-        with self._feed.source.needed(), self._feed.usage.waiter(len(self.start)):
+        with self._feed.source.require_events(), self._feed.usage.count_waiter(len(self.start)):
             lot = trio.lowlevel.ParkingLot()
             waiter = created, next(self._serial), lot
             insort(self._waiting, waiter)
             try:
                 while not self._is_turn(created):
                     if self._revision:
-                        self._follow()
+                        self._subscribe()
                         await lot.park()
                     else:
-                        await self._know(space, created)
+                        await self._ensure_loaded(space, created)
             finally:
                 del self._waiting[bisect_left(self._waiting, waiter[:2])]
                 self._wake()
 
 
-class Lines:
+class WaitQueues:
     """The calls at this node that wait for locks and leaderships of one key space."""
 
     def __init__(self, feed: Feed) -> None:
         self.feed: Final = feed
-        self._lines: Final[dict[bytes, _Line]] = {}
+        self._queues: Final[dict[bytes, _WaitQueue]] = {}
 
     async def wait(self, space: KeySpace, name: bytes, created: int) -> None:
         """Waits until no key below the name is older than the revision ``created``, even through periods
         without a leader. The caller's own key may be gone by then. Raises Failure if too many calls wait, if
         this node cannot get events, or if the caller, who uses ``space``, may not read."""
-        line = self._lines.get(name)
-        if line is None:
-            line = self._lines[name] = _Line(name, self.feed)
-        line.calls += 1
+        queue = self._queues.get(name)
+        if queue is None:
+            queue = self._queues[name] = _WaitQueue(name, self.feed)
+        queue.calls += 1
         try:
-            await line.wait(space, created)
+            await queue.wait(space, created)
         finally:
-            line.calls -= 1
-            if not line.calls:
-                del self._lines[name]
-                self.feed.leave(line)
+            queue.calls -= 1
+            if not queue.calls:
+                del self._queues[name]
+                self.feed.unsubscribe(queue)
 
 
 class Observer(_Candidates):
@@ -177,44 +179,44 @@ class Observer(_Candidates):
     def __init__(self, name: bytes, feed: Feed, exchange: Exchange) -> None:
         super().__init__(name, feed)
         self._exchange: Final = exchange
-        self._told: tuple[bytes, int] | None = None
-        self._following: Final = trio.lowlevel.ParkingLot()
+        self._last_sent: tuple[bytes, int] | None = None
+        self._wakeup: Final = trio.lowlevel.ParkingLot()
 
     def take(self, batch: Batch) -> bool:
         """Applies a batch of changes, and tells the client if the leader or its value has changed. Returns
         False, without applying the batch, if the client has too many unread responses."""
         if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
-            self._following.unpark()
+            self._wakeup.unpark()
             return False
         self._apply(batch)
-        self._tell()
+        self._send_leader()
         return True
 
-    def lost(self, oldest: int) -> None:
+    def on_compacted(self, oldest: int) -> None:
         """Handles a gap in the event history: has the candidates read again, so that the stream continues
         with the current leader."""
         self._revision = 0
-        self._following.unpark()
+        self._wakeup.unpark()
 
-    def _tell(self) -> None:
+    def _send_leader(self) -> None:
         leader = self._first
-        if leader is not None and (leader.key, leader.mod_revision) != self._told:
-            self._told = leader.key, leader.mod_revision
+        if leader is not None and (leader.key, leader.mod_revision) != self._last_sent:
+            self._last_sent = leader.key, leader.mod_revision
             answer = {"header": self._feed.space.header(self._revision), "kv": encode_entry(leader)}
             self._exchange.send(encode("LeaderResponse", answer))
 
     async def run(self, space: KeySpace) -> None:
-        """Serves the client until cancelled. Raises Failure like :meth:`Lines.wait`."""
+        """Serves the client until cancelled. Raises Failure like :meth:`WaitQueues.wait`."""
         self._feed.usage.add_watch(len(self.start))
         try:
-            with self._feed.source.needed():
+            with self._feed.source.require_events():
                 while True:
                     if not self._revision:
-                        await self._read(space)
-                        self._tell()
-                    self._follow()
-                    await self._following.park()
-                    await self._exchange.drained()
+                        await self._load(space)
+                        self._send_leader()
+                    self._subscribe()
+                    await self._wakeup.park()
+                    await self._exchange.wait_drained()
         finally:
-            self._feed.leave(self)
+            self._feed.unsubscribe(self)
             self._feed.usage.remove_watch(len(self.start))

@@ -18,12 +18,12 @@ from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode
 from quorate.shards.frontends.etcd.wire.refusals import refusal
 from quorate.shards.frontends.etcd.wire.translation import encode_entry
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
-from quorate.shards.replica.system.node_labels import service_of
+from quorate.shards.replica.system.node_labels import service_address
 from quorate.shards.storage.database.ports import etcd_service
 
 VERSION: Final = "3.5.17"
 """The etcd release whose API this node implements. Programs use it to decide which features they may use."""
-SIZE_S: Final = 1.0
+SIZE_CACHE_S: Final = 1.0
 """The minimum number of seconds between two measurements of the store's size."""
 SERVICE: Final = "etcd"
 """The name under which nodes tell each other where they serve etcd's clients."""
@@ -57,17 +57,17 @@ class Cluster:
         if state is None:
             return
         database = self._node.database
-        for number, info in sorted(state.shard_map.nodes.items()):
-            if number == engine.node:
+        for node_id, info in sorted(state.shard_map.nodes.items()):
+            if node_id == engine.node:
                 # Just after a takeover or a restart, this node's labels still have the previous process's
                 # address.
                 address = engine.settings.services.get(service, "")
             else:
-                address = service_of(state.members[number].labels, service)
+                address = service_address(state.members[node_id].labels, service)
             # A node that stores its data in an external database has no peer port.
             peer = info.peer_address if database is None else address or info.client_address
             yield {
-                "ID": int(number),
+                "ID": int(node_id),
                 "name": info.name if database is None else database.name,
                 "peerURLs": [f"{scheme}://{peer}"],
                 "clientURLs": [f"{scheme}://{address}"] if address else [],
@@ -75,8 +75,8 @@ class Cluster:
         # Clients that take their endpoints from this list need the standbys.
         standbys: dict[str, str] = {}
         if database is not None:
-            standbys.update(database.others(etcd_service(self._namespace)))
-            standbys.update(database.others(etcd_service(self._namespace, is_advertised=True)))
+            standbys.update(database.list_peer_addresses(etcd_service(self._namespace)))
+            standbys.update(database.list_peer_addresses(etcd_service(self._namespace, is_advertised=True)))
         for name, address in standbys.items():
             url = f"{scheme}://{address}"
             yield {"ID": 1 << 32 | crc32(name.encode()), "name": name, "peerURLs": [url], "clientURLs": [url]}
@@ -86,7 +86,7 @@ class Cluster:
     def stored_bytes(self) -> int:
         """Returns the size of the node's whole store, from a briefly cached measurement."""
         now_s = trio.current_time()
-        if now_s >= self._size[0] + SIZE_S:
+        if now_s >= self._size[0] + SIZE_CACHE_S:
             self._size = now_s, self._node.stored_bytes()
         return self._size[1]
 
@@ -102,7 +102,7 @@ class Cluster:
             "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
             "raftAppliedIndex": applied,
             "raftTerm": self._view.headers.term(),
-            "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
+            "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.list_active())],
         }
 
     async def defragment(self, space: KeySpace, request: Message) -> Fields:
@@ -117,16 +117,20 @@ class Cluster:
         revision = request.revision or state.revision
         if revision > state.revision:
             raise refusal(Refusal.FUTURE)
-        value = crc32(max(0, revision).to_bytes(8, "big"))
+        checksum = crc32(max(0, revision).to_bytes(8, "big"))
 
         def add(entries: tuple[EtcdEntry, ...]) -> None:
-            nonlocal value
-            value = crc32(b"".join(map(encode_entry, entries)), value)
+            nonlocal checksum
+            checksum = crc32(b"".join(map(encode_entry, entries)), checksum)
 
         if revision > 0:  # As in etcd, a negative revision has no keys.
             everything = EtcdRange(b"\x00", b"\x00", revision)
             await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
-        return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest or -1}
+        return {
+            "header": space.header(state.revision),
+            "hash": checksum,
+            "compact_revision": state.oldest or -1,
+        }
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
         """Serves ``Hash``: returns the hash of the keys at the current revision."""

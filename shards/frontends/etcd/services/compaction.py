@@ -22,69 +22,69 @@ import trio
 
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.wire import Refusal
-from quorate.shards.frontends.etcd.local_view import Known
-from quorate.shards.frontends.etcd.space import FIRST, KeySpace
+from quorate.shards.frontends.etcd.local_view import KnownState
+from quorate.shards.frontends.etcd.space import FIRST_REVISION, KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.config import EtcdSettings
 from quorate.shards.storage.store.foreign_folders import open_to_write
 
-COUNT_S: Final = 2.0
+COUNT_INTERVAL_S: Final = 2.0
 """The seconds between checks when compacting by the number of revisions."""
-AGE_S_MIN: Final = 0.1
-AGE_S_MAX: Final = 60.0
+AGE_INTERVAL_S_MIN: Final = 0.1
+AGE_INTERVAL_S_MAX: Final = 60.0
 """The bounds on the seconds between checks when compacting by age. Within these bounds, the node checks ten
 times per retention period."""
-_MARKS: Final = 10
-_LOOKS_OF_OTHERS: Final = 4
+_CHECKS_PER_RETENTION: Final = 10
+_FOLLOWER_DELAY_POLLS: Final = 4
 """A node that is not the leader compacts to a revision only once that has been due for this many polls."""
 
 
-class ByNumber:
+class CountPolicy:
     """A compaction policy that keeps a fixed number of revisions before the latest."""
 
     def __init__(self, kept: int) -> None:
-        self.look_s: Final = COUNT_S
+        self.look_s: Final = COUNT_INTERVAL_S
         self._kept: Final = kept
-        self._seen = 0
+        self._previous_revision = 0
 
     async def due(self, revision: int) -> int:
         """Returns the oldest revision to keep, or 0 to keep all. Counts back from the revision of the
         previous poll, so that a burst of writes cannot compact a revision that a reader has just seen."""
-        seen, self._seen = self._seen, revision
+        seen, self._previous_revision = self._previous_revision, revision
         return max(0, seen - self._kept)
 
 
-class ByAge:
+class AgePolicy:
     """A compaction policy that keeps every revision that was current within the last ``kept_s`` seconds.
 
     The ages of a few revisions are saved in a file, so that they survive a restart. Only time during which
     the node runs is counted, so a wrong clock cannot cause an early compaction."""
 
     def __init__(self, kept_s: float, file: Path, cluster: int) -> None:
-        self.look_s: Final = min(max(kept_s / _MARKS, AGE_S_MIN), AGE_S_MAX)
+        self.look_s: Final = min(max(kept_s / _CHECKS_PER_RETENTION, AGE_INTERVAL_S_MIN), AGE_INTERVAL_S_MAX)
         self._kept_s: Final = kept_s
         self._file: Final = file
         self._cluster: Final = cluster
-        self._marks: Final = deque(self._read())
+        self._marks: Final = deque(self._load_marks())
         """Pairs of a revision and a time by which it had taken effect, oldest first."""
-        self._due = 0
+        self._oldest_to_keep = 0
         self._is_failing = False
 
     async def due(self, revision: int) -> int:
         now_s, marks = trio.current_time(), self._marks
-        if revision > (marks[-1][0] if marks else self._due) and (
-            not marks or now_s >= marks[-1][1] + self._kept_s / _MARKS
+        if revision > (marks[-1][0] if marks else self._oldest_to_keep) and (
+            not marks or now_s >= marks[-1][1] + self._kept_s / _CHECKS_PER_RETENTION
         ):
             marks.append((revision, now_s))
         if marks:
             while marks and now_s >= marks[0][1] + self._kept_s:
-                self._due = marks.popleft()[0]
-            ages = [(self._due, self._kept_s), *((number, now_s - at_s) for number, at_s in marks)]
+                self._oldest_to_keep = marks.popleft()[0]
+            ages = [(self._oldest_to_keep, self._kept_s), *((number, now_s - at_s) for number, at_s in marks)]
             await self._save(json.dumps({"cluster": self._cluster, "ages": ages}))
-        return self._due
+        return self._oldest_to_keep
 
-    def _read(self) -> list[tuple[int, float]]:
+    def _load_marks(self) -> list[tuple[int, float]]:
         now_s = trio.current_time()
         try:
             saved = json.loads(self._file.read_text())
@@ -107,13 +107,13 @@ class ByAge:
             self._is_failing = False
 
     def _write(self, text: str) -> None:
-        new = self._file.with_name(f"{self._file.name}.new")
-        with open(open_to_write(new), "w") as file:
+        temporary = self._file.with_name(f"{self._file.name}.new")
+        with open(open_to_write(temporary), "w") as file:
             file.write(text)
-        new.replace(self._file)
+        temporary.replace(self._file)
 
 
-Policy = ByNumber | ByAge
+Policy = CountPolicy | AgePolicy
 """A compaction policy. Call its method ``due`` with the current revision every ``look_s`` seconds. That
 returns the oldest revision to keep, or 0 to keep all."""
 
@@ -123,28 +123,28 @@ def policy_of(settings: EtcdSettings, data: Path, namespace: str, cluster: int) 
     ``data`` is the node's data directory."""
     if settings.compact_after_s is not None:
         name = sha256(namespace.encode()).hexdigest()[:16]
-        return ByAge(settings.compact_after_s, data / f".etcd-ages-{name}", cluster)
-    return None if settings.compact_revisions is None else ByNumber(settings.compact_revisions)
+        return AgePolicy(settings.compact_after_s, data / f".etcd-ages-{name}", cluster)
+    return None if settings.compact_revisions is None else CountPolicy(settings.compact_revisions)
 
 
 async def compact_regularly(
-    space: KeySpace, policy: Policy, known: Callable[[], Known], leads: Callable[[], bool]
+    space: KeySpace, policy: Policy, get_state: Callable[[], KnownState], leads: Callable[[], bool]
 ) -> None:
     """Compacts the key space as ``policy`` demands, until cancelled. ``leads`` returns whether this node
     leads the key space's group."""
-    due: deque[int] = deque([0] * _LOOKS_OF_OTHERS, maxlen=_LOOKS_OF_OTHERS)
-    refused = ""
+    due_revisions: deque[int] = deque([0] * _FOLLOWER_DELAY_POLLS, maxlen=_FOLLOWER_DELAY_POLLS)
+    last_error = ""
     while True:
-        state = known()
-        due.append(await policy.due(state.revision))
-        revision = due[-1] if leads() else due[0]
-        if max(state.oldest, FIRST) < revision <= state.revision:
+        state = get_state()
+        due_revisions.append(await policy.due(state.revision))
+        revision = due_revisions[-1] if leads() else due_revisions[0]
+        if max(state.oldest, FIRST_REVISION) < revision <= state.revision:
             try:
                 await space.command(Op.COMPACT, [revision])
             except Failure as failure:
-                if failure.text not in (refused, Refusal.COMPACTED):  # COMPACTED: another node was faster.
-                    refused = failure.text
-                    log.warning("automatic compaction failed, and will be tried again", reason=refused)
+                if failure.text not in (last_error, Refusal.COMPACTED):  # COMPACTED: another node was faster.
+                    last_error = failure.text
+                    log.warning("automatic compaction failed, and will be tried again", reason=last_error)
             else:
-                refused = ""
+                last_error = ""
         await trio.sleep(policy.look_s)

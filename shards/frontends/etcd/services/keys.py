@@ -10,7 +10,7 @@ from quorate.primitives.types.etcd.wire import EtcdOutcome, EtcdTransaction, Ref
 from quorate.primitives.wire.records import U64
 from quorate.shards.frontends.etcd.services.leases import has_lease
 from quorate.shards.frontends.etcd.space import KeySpace
-from quorate.shards.frontends.etcd.wire.answers import Answer
+from quorate.shards.frontends.etcd.wire.answers import ResponseEncoder
 from quorate.shards.frontends.etcd.wire.messages import Fields, Message
 from quorate.shards.frontends.etcd.wire.refusals import refusal
 from quorate.shards.frontends.etcd.wire.translation import (
@@ -29,11 +29,11 @@ from quorate.shards.frontends.grpc.calls import Failure
 async def read_range(space: KeySpace, request: Message) -> bytes:
     if not request.key:
         raise refusal(Refusal.EMPTY_KEY)
-    asked = read_of(request)
-    read = space.sorted if isinstance(asked, SortedRange) else space.range
-    found = await read(asked, is_local=request.serializable)
-    answer = Answer()
-    return await answer.joined(await answer.range(space.header(found.revision), request, found.page))
+    query = read_of(request)
+    read = space.read_for_sorting if isinstance(query, SortedRange) else space.range
+    result = await read(query, is_local=request.serializable)
+    answer = ResponseEncoder()
+    return await answer.join(await answer.encode_range(space.header(result.revision), request, result.page))
 
 
 async def put(space: KeySpace, request: Message) -> bytes:
@@ -44,13 +44,13 @@ async def put(space: KeySpace, request: Message) -> bytes:
         if failure.text == Refusal.KEY_NOT_FOUND and not await has_lease(space, request.lease):
             raise refusal(Refusal.LEASE_NOT_FOUND) from None
         raise
-    return b"".join(await Answer().put(space.header(revision), outcome.results[0]))
+    return b"".join(await ResponseEncoder().put(space.header(revision), outcome.results[0]))
 
 
 async def delete_range(space: KeySpace, request: Message) -> bytes:
     revision, outcome = await space.transact(EtcdTransaction(then=(delete_of(request),)))
-    answer = Answer()
-    return await answer.joined(await answer.delete(space.header(revision), outcome.results[0]))
+    answer = ResponseEncoder()
+    return await answer.join(await answer.encode_delete(space.header(revision), outcome.results[0]))
 
 
 async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
@@ -60,8 +60,8 @@ async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
         revision, outcome = await _transact_negative(space, request)
     else:
         revision, outcome = await space.transact(transaction_of(request), is_local=is_serializable(request))
-    answer = Answer()
-    return await answer.joined(await answer.transaction(space.header(revision), revision, request, outcome))
+    answer = ResponseEncoder()
+    return await answer.join(await answer.encode_txn(space.header(revision), revision, request, outcome))
 
 
 async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, EtcdOutcome]:
@@ -75,18 +75,18 @@ async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, Et
         if failure.text != Refusal.FUTURE:
             raise
     # The first unreadable range determines the error, so find out which branches of the transaction ran.
-    present, outcome = await space.transact(_only_checks(transaction), is_local=is_local)
+    current_revision, outcome = await space.transact(_strip_to_checks(transaction), is_local=is_local)
     for revision in _revisions_read(request, outcome):
         if is_compacted(revision, oldest) or 0 < revision < oldest:
             raise refusal(Refusal.COMPACTED)
-        if revision > present:
+        if revision > current_revision:
             break
     raise refusal(Refusal.FUTURE)
 
 
-def _only_checks(transaction: EtcdTransaction) -> EtcdTransaction:
+def _strip_to_checks(transaction: EtcdTransaction) -> EtcdTransaction:
     then, otherwise = (
-        tuple(_only_checks(step) for step in steps if isinstance(step, EtcdTransaction))
+        tuple(_strip_to_checks(step) for step in steps if isinstance(step, EtcdTransaction))
         for steps in (transaction.then, transaction.otherwise)
     )
     return EtcdTransaction(transaction.checks, then, otherwise)
@@ -94,11 +94,11 @@ def _only_checks(transaction: EtcdTransaction) -> EtcdTransaction:
 
 def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
     """Yields, in order, the revision of each range in the branches of ``request`` that run. ``outcome`` is
-    the result of running only the transaction's comparisons (see :func:`_only_checks`)."""
-    within = iter(outcome.results)
+    the result of running only the transaction's comparisons (see :func:`_strip_to_checks`)."""
+    nested_outcomes = iter(outcome.results)
     for operation in request.success if outcome.held else request.failure:
         if operation.HasField("request_txn"):
-            yield from _revisions_read(operation.request_txn, next(within))
+            yield from _revisions_read(operation.request_txn, next(nested_outcomes))
         elif operation.HasField("request_range"):
             yield operation.request_range.revision
 

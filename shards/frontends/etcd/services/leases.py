@@ -8,7 +8,11 @@ from typing import Final
 import trio
 
 from quorate.primitives.errors import Code
-from quorate.primitives.types.etcd.handle_lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
+from quorate.primitives.types.etcd.handle_lease_endings import (
+    grant_etcd_lease,
+    is_fully_revoked,
+    wait_for_etcd_lease,
+)
 from quorate.primitives.types.etcd.handle_reading import read_lease_keys, read_leases
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_leases import TTL_S_MAX
@@ -22,7 +26,7 @@ from quorate.shards.frontends.etcd.wire.refusals import refusal
 
 TTL_S_MIN: Final = 2
 """The shortest lease that etcd grants with its default settings."""
-_ENCODED_MAX: Final = 2000
+_LEASES_PER_CHECKPOINT: Final = 2000
 """The number of leases that a listing encodes before it lets other tasks run."""
 
 
@@ -47,7 +51,7 @@ async def revoke(space: KeySpace, request: Message) -> Fields:
     if not request.ID:
         raise refusal(Refusal.LEASE_NOT_FOUND)
     answer = await space.command(Op.REVOKE, [request.ID])
-    if is_whole(answer):
+    if is_fully_revoked(answer):
         return {"header": space.header(U64.unpack_from(answer.result)[0])}
     await wait_for_etcd_lease(space.query, request.ID)
     if answer.code != Code.OK:
@@ -67,23 +71,27 @@ async def time_to_live(space: KeySpace, request: Message) -> Fields:
     answer = await space.query(QueryOp.LEASE, [lease]) if lease else None
     if answer is None or answer.code != Code.OK:
         return {"header": space.header(state.revision), "ID": lease, "TTL": -1}
-    granted_s, left_s = (int.from_bytes(answer.result[at : at + 8], "big", signed=True) for at in (0, 8))
-    found: Fields = {
+    granted_s, left_s = (
+        int.from_bytes(answer.result[offset : offset + 8], "big", signed=True) for offset in (0, 8)
+    )
+    response: Fields = {
         "header": space.header(state.revision),
         "ID": lease,
         "TTL": left_s,
         "grantedTTL": granted_s,
     }
     if request.keys:
-        found["keys"] = await read_lease_keys(space.query, lease)
-    return found
+        response["keys"] = await read_lease_keys(space.query, lease)
+    return response
 
 
 async def leases(space: KeySpace, request: Message) -> Fields:
     state = await space.state()
     ids = await read_leases(space.query)
-    found: list[bytes] = []
-    for at in range(0, len(ids), _ENCODED_MAX):
-        found += [encode("LeaseStatus", {"ID": lease}) for lease in ids[at : at + _ENCODED_MAX]]
+    statuses: list[bytes] = []
+    for start in range(0, len(ids), _LEASES_PER_CHECKPOINT):
+        statuses += [
+            encode("LeaseStatus", {"ID": lease}) for lease in ids[start : start + _LEASES_PER_CHECKPOINT]
+        ]
         await trio.lowlevel.checkpoint()
-    return {"header": space.header(state.revision), "leases": found}
+    return {"header": space.header(state.revision), "leases": statuses}

@@ -28,9 +28,9 @@ from quorate.primitives.types.etcd.wire import (
     EtcdTransaction,
 )
 from quorate.shards.frontends.etcd.services import leases
-from quorate.shards.frontends.etcd.services.candidates import Lines, Observer, below, created_at
+from quorate.shards.frontends.etcd.services.candidates import Observer, WaitQueues, created_at, range_under
 from quorate.shards.frontends.etcd.space import KeySpace
-from quorate.shards.frontends.etcd.watching.feed import patiently
+from quorate.shards.frontends.etcd.watching.feed import retry_read
 from quorate.shards.frontends.etcd.wire.messages import CLASSES, Fields, Message, decode
 from quorate.shards.frontends.etcd.wire.translation import encode_entry
 from quorate.shards.frontends.grpc.calls import Failure
@@ -38,7 +38,7 @@ from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
 
-TTL_S: Final = 60
+DEFAULT_TTL_S: Final = 60
 """The TTL of the lease that is granted for a caller whose request names no lease."""
 WITHDRAW_S: Final = 5.0
 """The timeout for removing the keys of callers that gave up waiting. After it, their keys stay until their
@@ -53,15 +53,15 @@ NO_KEY: Final = '"leader" field must be provided'
 EXPIRED: Final = "mutex: session is expired"
 
 
-def _created_at(key: bytes, revision: int) -> EtcdCheck:
+def _check_created_at(key: bytes, revision: int) -> EtcdCheck:
     return EtcdCheck(key, EtcdTarget.CREATE, EtcdRelation.EQUAL, revision)
 
 
-def _leaving(check: EtcdCheck) -> EtcdTransaction:
+def _delete_if(check: EtcdCheck) -> EtcdTransaction:
     return EtcdTransaction((check,), (EtcdDelete(check.key),))
 
 
-class _Place(NamedTuple):
+class _QueueEntry(NamedTuple):
     """The key that represents a caller in the queue for a lock or an election."""
 
     key: bytes
@@ -78,7 +78,7 @@ class Queues:
     """Serves etcd's Lock and Election methods for one key space. Each caller queues by putting a key of its
     own."""
 
-    def __init__(self, space: KeySpace, lines: Lines, random: Random) -> None:
+    def __init__(self, space: KeySpace, lines: WaitQueues, random: Random) -> None:
         self._space: Final = space
         self._lines: Final = lines
         self._random: Final = random
@@ -88,33 +88,37 @@ class Queues:
         which it was put."""
         self._removing: Final = trio.Lock()
 
-    async def _enter(self, name: bytes, lease: int, value: bytes | None) -> _Place:
+    async def _enqueue(self, name: bytes, lease: int, value: bytes | None) -> _QueueEntry:
         """Joins the queue by putting the caller's key. If the lease already has a key, that key keeps its
         place in the queue, and also its value if ``value`` is None. The key is put again even then: an
         earlier call, at any node, may have given up and be about to remove it, and the new mod revision makes
         that removal fail."""
         if not lease:
-            granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
+            granted = await leases.grant(
+                self._space, CLASSES["LeaseGrantRequest"](TTL=DEFAULT_TTL_S), self._random
+            )
             lease = granted["ID"]
         key = b"%b/%x" % (name, lease & 0xFFFFFFFFFFFFFFFF if lease >= 0 else lease)
         put = EtcdPut(key, value or b"", lease)
-        again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
+        put_again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
         async with self._entering:
             # Shielded, since a caller that is cancelled now must still learn which key to remove. Each
             # request has its own timeout.
             with trio.CancelScope(shield=True):
                 revision, outcome = await self._space.transact(
-                    EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
+                    EtcdTransaction((_check_created_at(key, 0),), (put,), (put_again, EtcdRange(key)))
                 )
                 if outcome.held:
-                    return _Place(key, lease, revision, revision)
+                    return _QueueEntry(key, lease, revision, revision)
                 created: int = outcome.results[1].entries[0].create_revision
-                before = EtcdRange(*below(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1)
-                ahead = (await self._space.range(before)).page.entries
-        return _Place(key, lease, created, revision, had_lock=not ahead)
+                earlier_keys = EtcdRange(
+                    *range_under(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1
+                )
+                ahead = (await self._space.range(earlier_keys)).page.entries
+        return _QueueEntry(key, lease, created, revision, had_lock=not ahead)
 
     @asynccontextmanager
-    async def _withdrawing(self, place: _Place) -> AsyncIterator[None]:
+    async def _withdraw_on_failure(self, place: _QueueEntry) -> AsyncIterator[None]:
         """Removes the caller's key if the block fails or is cancelled."""
         try:
             yield
@@ -124,38 +128,38 @@ class Queues:
                 with trio.CancelScope(shield=True):
                     async with self._removing:
                         while place.key in self._given_up:
-                            await self._remove_some()
+                            await self._remove_abandoned_keys()
             raise
 
-    async def _remove_some(self) -> None:
+    async def _remove_abandoned_keys(self) -> None:
         """Removes one batch of the keys of callers that have given up waiting. This uses the node's own
         rights, since a caller may have lost its rights."""
         steps: list[EtcdTransaction] = []
         size = 0
         while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
-            key, put = self._given_up.popitem(last=False)
-            steps.append(_leaving(EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, put)))
+            key, put_revision = self._given_up.popitem(last=False)
+            steps.append(_delete_if(EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, put_revision)))
             size += len(key)
         with trio.move_on_after(WITHDRAW_S) as limit:
-            await patiently(partial(self._space.keeper.transact, EtcdTransaction(then=tuple(steps))))
+            await retry_read(partial(self._space.keeper.transact, EtcdTransaction(then=tuple(steps))))
         if limit.cancelled_caught:
             count = len(steps) + len(self._given_up)
             self._given_up.clear()
             log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
 
-    async def _take_turn(self, name: bytes, place: _Place) -> int:
+    async def _wait_for_turn(self, name: bytes, place: _QueueEntry) -> int:
         """Waits until the caller's key is the oldest under ``name``. Returns a revision at which it was the
         oldest."""
-        async with self._withdrawing(place):
+        async with self._withdraw_on_failure(place):
             await self._lines.wait(self._space, name, place.created)
-            found = await patiently(partial(self._space.range, EtcdRange(place.key)))
-        if [entry.mod_revision for entry in found.page.entries] == [place.put]:
-            return found.revision
+            result = await retry_read(partial(self._space.range, EtcdRange(place.key)))
+        if [entry.mod_revision for entry in result.page.entries] == [place.put]:
+            return result.revision
         # A later call with the same lease may have put the key again. Put it once more, so that the later
         # call cannot remove it by giving up.
-        again = EtcdPut(place.key, b"", place.lease, flags=EtcdFlag.KEEP_VALUE)
+        put_again = EtcdPut(place.key, b"", place.lease, flags=EtcdFlag.KEEP_VALUE)
         revision, outcome = await self._space.transact(
-            EtcdTransaction((_created_at(place.key, place.created),), (again,))
+            EtcdTransaction((_check_created_at(place.key, place.created),), (put_again,))
         )
         if not outcome.held:
             raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
@@ -164,8 +168,8 @@ class Queues:
     # --- Lock -----------------------------------------------------------------------------------------
 
     async def lock(self, request: Message) -> Fields:
-        place = await self._enter(request.name, request.lease, None)
-        revision = await self._take_turn(request.name, place)
+        place = await self._enqueue(request.name, request.lease, None)
+        revision = await self._wait_for_turn(request.name, place)
         return {"header": self._space.header(revision), "key": place.key}
 
     async def unlock(self, request: Message) -> Fields:
@@ -175,8 +179,8 @@ class Queues:
     # --- Election -------------------------------------------------------------------------------------
 
     async def campaign(self, request: Message) -> Fields:
-        place = await self._enter(request.name, request.lease, request.value)
-        revision = await self._take_turn(request.name, place)
+        place = await self._enqueue(request.name, request.lease, request.value)
+        revision = await self._wait_for_turn(request.name, place)
         leader = {"name": request.name, "key": place.key, "rev": place.created, "lease": place.lease}
         return {"header": self._space.header(revision), "leader": leader}
 
@@ -184,7 +188,7 @@ class Queues:
         leader = _leader_key(request)
         put = EtcdPut(leader.key, request.value, leader.lease)
         revision, outcome = await self._space.transact(
-            EtcdTransaction((_created_at(leader.key, leader.rev),), (put,))
+            EtcdTransaction((_check_created_at(leader.key, leader.rev),), (put,))
         )
         if not outcome.held:
             raise Failure(Status.UNKNOWN, NOT_LEADER)
@@ -192,15 +196,15 @@ class Queues:
 
     async def resign(self, request: Message) -> Fields:
         leader = _leader_key(request)
-        revision, _ = await self._space.transact(_leaving(_created_at(leader.key, leader.rev)))
+        revision, _ = await self._space.transact(_delete_if(_check_created_at(leader.key, leader.rev)))
         return {"header": self._space.header(revision)}
 
     async def leader(self, request: Message) -> Fields:
-        found = await self._space.range(EtcdRange(*below(request.name)))
-        if not found.page.entries:
+        result = await self._space.range(EtcdRange(*range_under(request.name)))
+        if not result.page.entries:
             raise Failure(Status.UNKNOWN, NO_LEADER)
-        entry = min(found.page.entries, key=created_at)
-        return {"header": self._space.header(found.revision), "kv": encode_entry(entry)}
+        entry = min(result.page.entries, key=created_at)
+        return {"header": self._space.header(result.revision), "kv": encode_entry(entry)}
 
     async def observe(self, exchange: Exchange) -> None:
         name: bytes = decode("LeaderRequest", await exchange.receive() or b"").name

@@ -16,8 +16,8 @@ import trio
 
 from quorate.primitives.types.etcd.machine import RENEWED_MAX, Op
 from quorate.primitives.wire.records import U64
-from quorate.shards.frontends.etcd.space import REQUEST_S, KeySpace
-from quorate.shards.frontends.etcd.wire.messages import encode, request_of
+from quorate.shards.frontends.etcd.space import REQUEST_TIMEOUT_S, KeySpace
+from quorate.shards.frontends.etcd.wire.messages import decode_request, encode
 from quorate.shards.frontends.etcd.wire.refusals import TIMED_OUT, TOO_MANY_REQUESTS, refusal
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.link import FAILED
@@ -30,7 +30,7 @@ one more."""
 UNSENT_BYTES_MAX: Final = 64 << 10
 """A stream stops reading requests while this many bytes of its responses are unsent, because its client reads
 too slowly."""
-SLICE: Final = 256
+ITEMS_PER_CHECKPOINT: Final = 256
 """The number of requests to read, or responses to send, before letting other tasks run."""
 RETRY_S: Final = 0.05
 """The pause before a failed command is repeated."""
@@ -57,7 +57,7 @@ class _Batch:
     """Renewals that go to the cluster together."""
 
     def __init__(self) -> None:
-        self.asked: Final[list[tuple[_Stream, int]]] = []
+        self.requests: Final[list[tuple[_Stream, int]]] = []
         self.ttls: Final[dict[int, int]] = {}
         """For each lease in the batch, its time to live in seconds after the renewal; 0 if the lease has
         ended."""
@@ -73,57 +73,57 @@ class Renewals:
     """Batches the lease renewals from all of one caller's keepalive streams."""
 
     def __init__(self) -> None:
-        self._next = _Batch()
+        self._next_batch = _Batch()
 
     async def serve(self, exchange: Exchange) -> None:
         """Serves one keepalive stream until its client has stopped sending and every request is answered."""
         stream = _Stream(exchange)
         try:
             with stream.scope:
-                await self._read(stream)
+                await self._read_requests(stream)
         finally:
             stream.is_open = False
         if stream.failure is not None:
             raise Failure(stream.failure.code, stream.failure.text)
 
-    async def _read(self, stream: _Stream) -> None:
+    async def _read_requests(self, stream: _Stream) -> None:
         exchange = stream.exchange
-        last: _Batch | None = None
+        last_batch: _Batch | None = None
         count = 0
         while (data := await exchange.receive()) is not None:
             try:
-                lease: int = request_of("LeaseKeepAliveRequest", data).ID
+                lease: int = decode_request("LeaseKeepAliveRequest", data).ID
             except Failure as failure:
                 stream.failure = failure
                 break
-            if len(self._next.asked) >= BATCH_MAX:
-                await self._next.taken.wait()
-            last = self._next
-            if not last.asked:
-                last.has_work.set()
-            last.asked.append((stream, lease))
+            if len(self._next_batch.requests) >= BATCH_MAX:
+                await self._next_batch.taken.wait()
+            last_batch = self._next_batch
+            if not last_batch.requests:
+                last_batch.has_work.set()
+            last_batch.requests.append((stream, lease))
             count += 1
             if exchange.unsent_bytes >= UNSENT_BYTES_MAX:
-                await exchange.drained()
-            elif count % SLICE == 0:
+                await exchange.wait_drained()
+            elif count % ITEMS_PER_CHECKPOINT == 0:
                 await trio.lowlevel.checkpoint()
-        if last is not None:
-            await last.answered.wait()
+        if last_batch is not None:
+            await last_batch.answered.wait()
 
     async def run(self, connect: Callable[[], AbstractAsyncContextManager[KeySpace]]) -> None:
         """Sends batches of renewals until cancelled. ``connect`` opens the client that sends them; it is not
         called until the first renewal arrives."""
-        await self._next.has_work.wait()
+        await self._next_batch.has_work.wait()
         async with connect() as space:
             while True:
-                await self._next.has_work.wait()
-                batch, self._next = self._next, _Batch()
+                await self._next_batch.has_work.wait()
+                batch, self._next_batch = self._next_batch, _Batch()
                 batch.taken.set()
                 try:
                     await _renew(space, batch)
-                    await _answer(space, batch)
+                    await _send_responses(space, batch)
                 except Exception:
-                    _fail(batch, Failure(Status.INTERNAL, FAILED))
+                    _fail_streams(batch, Failure(Status.INTERNAL, FAILED))
                     raise
                 finally:
                     batch.answered.set()
@@ -131,11 +131,11 @@ class Renewals:
 
 async def _renew(space: KeySpace, batch: _Batch) -> None:
     """Renews the leases of a batch, or sets its failure."""
-    leases = list({lease: None for stream, lease in batch.asked if lease and stream.is_open})
-    with trio.move_on_after(REQUEST_S) as limit:
+    leases = list({lease: None for stream, lease in batch.requests if lease and stream.is_open})
+    with trio.move_on_after(REQUEST_TIMEOUT_S) as limit:
         async with trio.open_nursery() as nursery:
-            for at in range(0, max(1, len(leases)), RENEWED_MAX):
-                nursery.start_soon(_renew_part, space, batch, leases[at : at + RENEWED_MAX])
+            for start in range(0, max(1, len(leases)), RENEWED_MAX):
+                nursery.start_soon(_renew_part, space, batch, leases[start : start + RENEWED_MAX])
     if limit.cancelled_caught:  # Fail, so that the client can try another node.
         batch.failure = refusal(TIMED_OUT)
 
@@ -160,20 +160,20 @@ async def _renew_part(space: KeySpace, batch: _Batch, leases: list[int]) -> None
         await trio.sleep(RETRY_S)
 
 
-async def _answer(space: KeySpace, batch: _Batch) -> None:
+async def _send_responses(space: KeySpace, batch: _Batch) -> None:
     if batch.failure is not None:
-        _fail(batch, batch.failure)
+        _fail_streams(batch, batch.failure)
         return
     header, ttls = space.header(min(batch.revisions)), batch.ttls
-    for count, (stream, lease) in enumerate(batch.asked, 1):
+    for count, (stream, lease) in enumerate(batch.requests, 1):
         if stream.is_open:
             answer = {"header": header, "ID": lease, "TTL": ttls.get(lease, 0)}
             stream.exchange.send(encode("LeaseKeepAliveResponse", answer))
-        if count % SLICE == 0:
+        if count % ITEMS_PER_CHECKPOINT == 0:
             await trio.lowlevel.checkpoint()
 
 
-def _fail(batch: _Batch, failure: Failure) -> None:
-    for stream, _ in batch.asked:
+def _fail_streams(batch: _Batch, failure: Failure) -> None:
+    for stream, _ in batch.requests:
         if stream.is_open:
             stream.fail(failure)

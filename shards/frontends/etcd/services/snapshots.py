@@ -13,7 +13,12 @@ import trio
 from quorate.primitives.errors import QuorateError, Unavailable
 from quorate.router.client.client import Client
 from quorate.shards.frontends.etcd.wire.messages import encode
-from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
+from quorate.shards.frontends.etcd.wire.refusals import (
+    TOO_MANY_REQUESTS,
+    failure_of,
+    refusal,
+    unserved_failure,
+)
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -30,7 +35,7 @@ class Snapshots:
 
     def __init__(self, stream: BackupStream | None) -> None:
         self._stream: Final = stream
-        self._under_way = 0
+        self._in_progress = 0
 
     async def send(
         self, exchange: Exchange, connect: Callable[[], AbstractAsyncContextManager[Client]]
@@ -38,29 +43,32 @@ class Snapshots:
         """Streams a backup of the cluster to the etcd client. ``connect`` opens a client with the caller's
         rights, so that the audit log records each backup."""
         if self._stream is None:
-            raise elsewhere("a snapshot", "snapshot save")
-        if self._under_way >= SNAPSHOTS_MAX:
+            raise unserved_failure("a snapshot", "snapshot save")
+        if self._in_progress >= SNAPSHOTS_MAX:
             raise refusal(TOO_MANY_REQUESTS)
-        self._under_way += 1
+        self._in_progress += 1
         try:
             async with connect() as client:
                 try:
-                    digest = await self._stream(client, partial(_send, exchange))
+                    digest = await self._stream(client, partial(_send_blobs, exchange))
                 except Unavailable as error:
                     raise Failure(Status.UNAVAILABLE, f"etcdserver: {error}") from error
                 except QuorateError as error:
                     raise failure_of(error) from error
         finally:
-            self._under_way -= 1
+            self._in_progress -= 1
         exchange.send(encode("SnapshotResponse", {"blob": digest}))
 
 
-async def _send(exchange: Exchange, data: bytes) -> None:
-    for at in range(0, len(data), BLOB_BYTES):
+async def _send_blobs(exchange: Exchange, data: bytes) -> None:
+    for offset in range(0, len(data), BLOB_BYTES):
         await trio.lowlevel.checkpoint()
-        await exchange.drained()
+        await exchange.wait_drained()
         # The remaining size is unknown until the end. Report a nonzero size, because some clients take 0 to
         # mean the end.
         exchange.send(
-            encode("SnapshotResponse", {"remaining_bytes": _HASH_BYTES, "blob": data[at : at + BLOB_BYTES]})
+            encode(
+                "SnapshotResponse",
+                {"remaining_bytes": _HASH_BYTES, "blob": data[offset : offset + BLOB_BYTES]},
+            )
         )

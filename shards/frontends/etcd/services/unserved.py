@@ -30,7 +30,7 @@ Auth/RoleRevokePermission  /v3/auth/role/revoke                 role            
 """
 
 
-class Unserved(NamedTuple):
+class UnservedMethod(NamedTuple):
     """An etcd method that is not served. Its error names the ``quorate`` command to use instead."""
 
     path: bytes
@@ -41,9 +41,9 @@ class Unserved(NamedTuple):
     """The method's purpose, as a phrase for the error message."""
 
 
-def _read(line: str) -> Unserved:
+def _parse_row(line: str) -> UnservedMethod:
     method, json_path, command, what = re.split(r"  +", line)
-    return Unserved(f"/etcdserverpb.{method}".encode(), json_path, command, what)
+    return UnservedMethod(f"/etcdserverpb.{method}".encode(), json_path, command, what)
 
 
-UNSERVED: Final = tuple(_read(line) for line in _TABLE.split("\n")[1:-1])
+UNSERVED: Final = tuple(_parse_row(line) for line in _TABLE.split("\n")[1:-1])

@@ -25,7 +25,7 @@ from quorate.shards.frontends.grpc.link import FAILED, Link
 from quorate.shards.frontends.grpc.methods import Drain, Pace, Streaming, Unary
 from quorate.shards.frontends.grpc.wire.connection import Call
 from quorate.shards.frontends.grpc.wire.status import Status
-from quorate.shards.runtime.process.faults import Contained
+from quorate.shards.runtime.process.faults import ErrorBoundary
 
 _PATHS: Final = """
 /v3/kv/range                  etcdserverpb.KV/Range                Range
@@ -68,15 +68,15 @@ class _Method(NamedTuple):
     response: str
 
 
-def _methods() -> Iterator[tuple[str, _Method]]:
+def _iter_methods() -> Iterator[tuple[str, _Method]]:
     for line in _PATHS.split("\n")[1:-1]:
         path, method, name = line.split()
         yield path, _Method(f"/{method}".encode(), f"{name}Request", f"{name}Response")
-    for refused in UNSERVED:  # These always fail, so their message types do not matter.
-        yield refused.json_path, _Method(refused.path, "StatusRequest", "StatusResponse")
+    for unserved in UNSERVED:  # These always fail, so their message types do not matter.
+        yield unserved.json_path, _Method(unserved.path, "StatusRequest", "StatusResponse")
 
 
-_METHODS: Final[Mapping[str, _Method]] = dict(_methods())
+_METHODS: Final[Mapping[str, _Method]] = dict(_iter_methods())
 _STATUSES: Final = {
     Status.CANCELLED: 408,
     Status.INVALID_ARGUMENT: 400,
@@ -105,7 +105,7 @@ class _JsonExchange:
         self._request: Final = request
         self._limits: Final = limits
         self._method: Final = method
-        self._first = first
+        self._first_message = first
         self._pace: Final = Pace()
         self._unwritten: Final[deque[bytes]] = deque()
         self._unwritten_bytes = 0
@@ -114,8 +114,8 @@ class _JsonExchange:
         self._drain: Final = Drain()
 
     async def receive(self) -> bytes | None:
-        await self._pace.keep(self)
-        first, self._first = self._first, None
+        await self._pace.throttle(self)
+        first, self._first_message = self._first_message, None
         return await self._request.receive(self._method.request) if first is None else first
 
     def send(self, message: bytes) -> None:
@@ -125,14 +125,14 @@ class _JsonExchange:
 
     @property
     def unsent_bytes(self) -> int:
-        return self._limits.blocking_bytes(self._request.call) or self._own_bytes()
+        return self._limits.blocking_bytes(self._request.call) or self._own_unsent_bytes()
 
-    def _own_bytes(self) -> int:
+    def _own_unsent_bytes(self) -> int:
         return self._unwritten_bytes + self._request.call.unsent_bytes
 
-    async def drained(self) -> None:
-        await self._drain.wait(self._own_bytes)
-        await self._limits.room(self._request.call)
+    async def wait_drained(self) -> None:
+        await self._drain.wait(self._own_unsent_bytes)
+        await self._limits.wait_for_room(self._request.call)
 
     def close(self) -> None:
         """Marks the end of the responses: :meth:`write_all` returns once it has written the queued
@@ -150,7 +150,7 @@ class _JsonExchange:
                 await self._writer.park()
                 continue
             parts = await _as_json(self._method.response, self._unwritten[0])
-            request.tell([b'{"result":', *parts, b"}"])
+            request.send_object([b'{"result":', *parts, b"}"])
             self._unwritten_bytes -= len(self._unwritten.popleft()) + 1
             if not self._unwritten or request.call.unsent_bytes >= _BATCH_BYTES:
                 await request.drained()
@@ -179,22 +179,22 @@ class JsonCalls:
             first = await request.receive(method.request)
         except Failure as failure:
             if streaming is None:
-                await request.skip_rest()
+                await request.discard_body()
             _refuse(request, failure)
             return
         if streaming is not None:
             exchange = _JsonExchange(request, limits, method, first)
-            await _converse(request, f"the call {path}", exchange, streaming)
+            await _serve_stream(request, f"the call {path}", exchange, streaming)
             return
-        await request.skip_rest()
-        with Contained(f"the call {path}", partial(_refuse, request, Failure(Status.INTERNAL, FAILED))):
+        await request.discard_body()
+        with ErrorBoundary(f"the call {path}", partial(_refuse, request, Failure(Status.INTERNAL, FAILED))):
             try:
                 await self._answer(request, limits, method, first or b"")
             except Exception as error:
-                found = failure_in(error)
-                if found is None:
+                mapped_failure = failure_in(error)
+                if mapped_failure is None:
                     raise
-                _refuse(request, found)
+                _refuse(request, mapped_failure)
 
     async def _answer(
         self, request: PlainRequest, limits: CallLimits, method: _Method, message: bytes
@@ -207,11 +207,13 @@ class JsonCalls:
             request.end()
 
 
-async def _converse(request: PlainRequest, name: str, exchange: _JsonExchange, streaming: Streaming) -> None:
+async def _serve_stream(
+    request: PlainRequest, name: str, exchange: _JsonExchange, streaming: Streaming
+) -> None:
     failures: list[Failure] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(exchange.write_all)
-        with Contained(name, partial(failures.append, Failure(Status.INTERNAL, FAILED))):
+        with ErrorBoundary(name, partial(failures.append, Failure(Status.INTERNAL, FAILED))):
             try:
                 with trio.CancelScope() as scope:
                     request.call.leave = scope.cancel
@@ -225,7 +227,7 @@ async def _converse(request: PlainRequest, name: str, exchange: _JsonExchange, s
                 failures.append(failure)
         exchange.close()
     if failures:
-        _fail(request, failures[0])
+        _send_stream_error(request, failures[0])
     elif not request.call.has_begun:
         request.reply(200, [])
     request.end()
@@ -242,29 +244,29 @@ async def _as_json(kind: str, message: bytes) -> list[bytes]:
     return parts
 
 
-def _fail(request: PlainRequest, failure: Failure) -> None:
+def _send_stream_error(request: PlainRequest, failure: Failure) -> None:
     """Sends the error object that ends a stream, in the format of etcd's gateway."""
     status = _STATUSES.get(failure.code, 500)
-    told = {
+    error_fields = {
         "grpc_code": failure.code,
         "http_code": status,
         "message": failure.text,
         "http_status": HTTPStatus(status).phrase,
-        **_cause(failure),
+        **_cause_field(failure),
     }
-    request.tell([_json({"error": told})], status)
+    request.send_object([_encode_json({"error": error_fields})], status)
 
 
 def _refuse(request: PlainRequest, failure: Failure) -> None:
-    told = {"error": failure.text, "code": failure.code, "message": failure.text, **_cause(failure)}
-    request.reply(_STATUSES.get(failure.code, 500), [_json(told)])
+    body = {"error": failure.text, "code": failure.code, "message": failure.text, **_cause_field(failure)}
+    request.reply(_STATUSES.get(failure.code, 500), [_encode_json(body)])
     request.end()
 
 
-def _cause(failure: Failure) -> dict[str, str]:
+def _cause_field(failure: Failure) -> dict[str, str]:
     cause = dict(failure.trailers or ()).get(CAUSE)
     return {} if cause is None else {"cause": cause.decode()}
 
 
-def _json(told: Any) -> bytes:
-    return json.dumps(told, separators=(",", ":")).encode()
+def _encode_json(value: Any) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()

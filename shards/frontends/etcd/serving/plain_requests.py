@@ -11,7 +11,7 @@ from quorate.shards.frontends.etcd.wire.json_messages import JsonReader
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.frontends.grpc.link import Link
 from quorate.shards.frontends.grpc.methods import Drain
-from quorate.shards.frontends.grpc.plain_http import TYPE
+from quorate.shards.frontends.grpc.plain_http import JSON_CONTENT_TYPE
 from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, Call
 
 
@@ -27,9 +27,9 @@ class PlainRequest:
         self._has_ended = False
         self._refusal: Failure | None = None
         """Set if the body is refused, because it is too large for an unauthenticated client."""
-        self._more: Final = trio.lowlevel.ParkingLot()
+        self._data_waiters: Final = trio.lowlevel.ParkingLot()
         self._drain: Final = Drain()
-        call.take, call.drained = self.take, self._drain.wake
+        call.take, call.on_drained = self.take, self._drain.wake
 
     def take(self, piece: bytes | None, is_end: bool) -> None:
         """Buffers a received piece of the request body, and wakes the reader. ``is_end`` marks the last
@@ -37,14 +37,14 @@ class PlainRequest:
         self._refusal = self._refusal or self._link.refusal_of_body(self.call)
         self._reader.unread.extend(piece or b"")
         self._has_ended = is_end
-        self._more.unpark_all()
+        self._data_waiters.unpark_all()
 
     async def receive(self, kind: str) -> bytes | None:
         """Returns the next JSON object of the body as an encoded message of type ``kind``, or None at the end
         of the body. Raises Failure. The object counts toward the connection's limits until the next call of
         this method."""
         reader = self._reader
-        self._consumed(self.call.held - len(reader.unread))
+        self._mark_consumed(self.call.held - len(reader.unread))
         while self._refusal is None:
             if (message := reader.step(kind)) is not None:
                 return message
@@ -54,37 +54,37 @@ class PlainRequest:
                 reader.end()
                 return None
             else:
-                self._consumed(self.call.held - len(reader.unread))  # Release skipped white space.
-                await self._more.park()
+                self._mark_consumed(self.call.held - len(reader.unread))  # Release skipped white space.
+                await self._data_waiters.park()
         raise self._refusal
 
-    async def skip_rest(self) -> None:
+    async def discard_body(self) -> None:
         """Discards the rest of the body. Many clients do not read a response before they have sent their
         whole request."""
         unread = self._reader.unread
         while True:
             kept = self.call.held - len(unread)
-            self._consumed(self.call.held if kept > BODY_BYTES_MAX else len(unread))
+            self._mark_consumed(self.call.held if kept > BODY_BYTES_MAX else len(unread))
             unread.clear()
             if self._has_ended or self.call.is_socket:
                 return
-            await self._more.park()
+            await self._data_waiters.park()
 
-    def _consumed(self, size: int) -> None:
+    def _mark_consumed(self, size: int) -> None:
         if size > 0:
-            self._carrier.consumed(self.call, size)
+            self._carrier.mark_consumed(self.call, size)
             self._link.flush()
 
     def reply(self, status: int, parts: list[bytes]) -> None:
         """Sends a complete, non-streaming response."""
-        self._carrier.begin_reply(self.call, status, TYPE, sum(map(len, parts)))
+        self._carrier.begin_reply(self.call, status, JSON_CONTENT_TYPE, sum(map(len, parts)))
         self._carrier.write(self.call, parts)
         self._link.flush()
 
-    def tell(self, parts: list[bytes], status: int = 200) -> None:
+    def send_object(self, parts: list[bytes], status: int = 200) -> None:
         """Sends one JSON object of a streaming response. ``status`` applies only to the first object."""
         if not self.call.has_begun:
-            self._carrier.begin_reply(self.call, status, TYPE, -1)
+            self._carrier.begin_reply(self.call, status, JSON_CONTENT_TYPE, -1)
         if not self.call.is_socket:
             parts = [*parts, b"\n"]
         if len(parts) <= 4:  # Few parts usually mean a small object that fits one frame.

@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from quorate.shards.frontends.etcd.watching.changes import PIECE_BYTES, Batch, Load, encode_events
+from quorate.shards.frontends.etcd.watching.changes import PIECE_BYTES, Batch, SharedMemory, encode_events
 from quorate.shards.frontends.etcd.watching.feed import Feed
 from quorate.shards.frontends.etcd.watching.slices import STEP_BYTES
 from quorate.shards.frontends.etcd.wire.messages import encode
@@ -43,19 +43,19 @@ class Backlog:
         self._nursery: Final = nursery
         self._steps: Final[deque[Callable[[], Awaitable[None]]]] = deque()
         """The queued send operations. The first one is running."""
-        self._loads: Final[OrderedDict[Load, int]] = OrderedDict()
+        self._loads: Final[OrderedDict[SharedMemory, int]] = OrderedDict()
         """For each set of events that is held in memory, the number of queued steps that need it. The first
         set is being sent."""
         self._bytes = 0
         self._notices = 0
-        self._asking: Final = trio.lowlevel.ParkingLot()
+        self._room_waiters: Final = trio.lowlevel.ParkingLot()
 
     @property
     def is_clear(self) -> bool:
         """Whether an answer would be sent at once."""
         return not self._steps and self._exchange.unsent_bytes <= UNREAD_BYTES_MAX
 
-    def then(self, step: Callable[[], Awaitable[None]]) -> None:
+    def enqueue(self, step: Callable[[], Awaitable[None]]) -> None:
         """Queues ``step``, to run after all steps that are already queued."""
         self._steps.append(step)
         if len(self._steps) == 1:
@@ -66,11 +66,11 @@ class Backlog:
             await self._steps[0]()
             self._steps.popleft()
 
-    async def _writable(self, size: int) -> None:
+    async def _wait_writable(self, size: int) -> None:
         """Waits until an answer of this size may be sent."""
         await self._slices.spend(1 + size // STEP_BYTES)
         if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:  # Check last: other streams may use up the room.
-            await self._exchange.drained()
+            await self._exchange.wait_drained()
 
     def close(self) -> None:
         """Drops all queued responses. Call it only after the nursery has exited."""
@@ -80,25 +80,25 @@ class Backlog:
 
     # --- Answers without events -----------------------------------------------------------------------
 
-    def tell(self, revision: int, **fields: object) -> None:
+    def send_without_events(self, revision: int, **fields: object) -> None:
         """Sends an answer without events."""
         message = encode("WatchResponse", {"header": self._header(revision), **fields})
         if self.is_clear:
             self._exchange.send(message)
         else:
             self._notices += 1
-            self.then(partial(self._send_notice, message))
+            self.enqueue(partial(self._send_notice, message))
 
-    async def room(self) -> None:
+    async def wait_for_room(self) -> None:
         """Blocks while too many responses without events are queued."""
         while self._notices >= NOTICES_MAX:
-            await self._asking.park()
+            await self._room_waiters.park()
 
     async def _send_notice(self, message: bytes) -> None:
-        await self._writable(0)
+        await self._wait_writable(0)
         self._exchange.send(message)
         self._notices -= 1
-        self._asking.unpark_all()
+        self._room_waiters.unpark_all()
 
     # --- Events ---------------------------------------------------------------------------------------
 
@@ -106,7 +106,7 @@ class Backlog:
         """Sends or queues a batch's events for one watch; ``wanted`` selects which events. ``is_divided``
         allows fragmented responses. Returns False if the backlog is full."""
         if batch.size <= PIECE_BYTES and self.is_clear:
-            piece, _ = batch.piece(0, wanted)
+            piece, _ = batch.encode_piece(0, wanted)
             if piece:
                 self._exchange.send(encode_events(self._header(batch.revision), watch, (piece,)))
             return True
@@ -117,22 +117,22 @@ class Backlog:
             self._hold(load)
         self._loads[load] += 1
         self._bytes += _ENTRY_BYTES
-        self.then(partial(self._send_events, batch, watch, wanted, is_divided))
+        self.enqueue(partial(self._send_events, batch, watch, wanted, is_divided))
         return True
 
     def _is_full(self) -> bool:
-        waiting = self._bytes - (next(iter(self._loads)).size if self._loads else 0)
+        waiting_bytes = self._bytes - (next(iter(self._loads)).size if self._loads else 0)
         is_scarce = self._usage.backlog_bytes >= ALL_BYTES_MAX
-        return waiting >= (BACKLOG_BYTES_MIN if is_scarce else BACKLOG_BYTES_MAX)
+        return waiting_bytes >= (BACKLOG_BYTES_MIN if is_scarce else BACKLOG_BYTES_MAX)
 
-    def _hold(self, load: Load) -> None:
+    def _hold(self, load: SharedMemory) -> None:
         self._loads[load] = 0
         self._bytes += load.size
         if not load.holders:
             self._usage.backlog_bytes += load.size
         load.holders += 1
 
-    def _release(self, load: Load) -> None:
+    def _release(self, load: SharedMemory) -> None:
         del self._loads[load]
         self._bytes -= load.size
         load.holders -= 1
@@ -142,20 +142,20 @@ class Backlog:
     async def _send_events(self, batch: Batch, watch: int, wanted: int, is_divided: bool) -> None:
         load, header = batch.load, self._header(batch.revision)
         pieces: list[bytes] = []
-        at = size = 0
-        while at < len(batch.changes):
-            await self._writable(min(batch.size, PIECE_BYTES))
-            piece, at = batch.piece(at, wanted)
+        index = size = 0
+        while index < len(batch.changes):
+            await self._wait_writable(min(batch.size, PIECE_BYTES))
+            piece, index = batch.encode_piece(index, wanted)
             if not piece:
                 continue
             if is_divided and pieces and size + len(piece) > FRAGMENT_BYTES:
-                await self._writable(size)
+                await self._wait_writable(size)
                 self._exchange.send(encode_events(header, watch, pieces, is_fragment=True))
                 pieces, size = [], 0
             pieces.append(piece)
             size += len(piece)
         if pieces:
-            await self._writable(size)
+            await self._wait_writable(size)
             self._exchange.send(encode_events(header, watch, pieces))
         self._bytes -= _ENTRY_BYTES
         self._loads[load] -= 1

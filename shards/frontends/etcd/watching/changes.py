@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.replicated.versions import RANGE_REMOVED
-from quorate.primitives.types.etcd.handle_reading import removed_range
+from quorate.primitives.types.etcd.handle_reading import request_for_removed
 from quorate.primitives.types.etcd.wire import END, HEAD, PUT_PART, REMOVED_PART, EtcdEntry, EtcdRange
 from quorate.primitives.wire.events import EventKind
 from quorate.shards.frontends.etcd.wire.translation import encode_entry
@@ -24,9 +24,9 @@ PUTS: Final = 1
 REMOVALS: Final = 2
 PREVIOUS: Final = 4
 """Flags that select what a watch receives: put events, delete events, and each key's previous entry."""
-_EVENTS: Final = b"\x5a"
+_EVENTS_TAG: Final = b"\x5a"
 """The protobuf tag of the ``events`` field of a ``WatchResponse``."""
-_FRAGMENT: Final = b"\x38\x01"
+_FRAGMENT_FIELD: Final = b"\x38\x01"
 
 
 class Change(NamedTuple):
@@ -61,7 +61,7 @@ class Revision:
         """For each key that this revision put, the entry that it replaced. Filled only if the revision has
         several steps."""
 
-    def before(self, entry: EtcdEntry) -> EtcdEntry | None:
+    def previous_version_of(self, entry: EtcdEntry) -> EtcdEntry | None:
         """Returns ``entry`` as it was in the previous revision, or None if the key did not exist. etcd's
         events report that version, even if an earlier step of this revision has put the key."""
         return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
@@ -76,24 +76,28 @@ class Revision:
         if kind == END:
             return True
         if kind == RANGE_REMOVED:
-            self.parts.append(removed_range(event.value))
+            self.parts.append(request_for_removed(event.value))
             self.size += CHANGE_BYTES + len(event.value)
             return False
-        previous = self.before(_entry(event.key, event.previous)) if event.previous else None
+        previous = (
+            self.previous_version_of(_decode_entry(event.key, event.previous)) if event.previous else None
+        )
         if kind == PUT_PART:
             self._replaced[event.key] = previous
-        change = Change(_entry(event.key, event.value), kind != EventKind.PUT and kind != PUT_PART, previous)
+        change = Change(
+            _decode_entry(event.key, event.value), kind != EventKind.PUT and kind != PUT_PART, previous
+        )
         self.parts.append(change)
         self.size += size_of(change)
         return kind != PUT_PART and kind != REMOVED_PART
 
 
-def _entry(key: bytes, row: bytes) -> EtcdEntry:
+def _decode_entry(key: bytes, row: bytes) -> EtcdEntry:
     mod, created, version, lease = HEAD.unpack_from(row)
     return EtcdEntry(key, row[HEAD.size :], mod, created, version, lease)
 
 
-class Load:
+class SharedMemory:
     """Tracks the memory that all batches of one revision share, so that it is counted only once."""
 
     __slots__ = ("holders", "size")
@@ -109,35 +113,35 @@ class Batch:
 
     __slots__ = ("_pieces", "changes", "load", "revision", "size")
 
-    def __init__(self, revision: int, load: Load) -> None:
+    def __init__(self, revision: int, load: SharedMemory) -> None:
         self.revision: Final = revision
         self.load: Final = load
         self.changes: Final[list[Change]] = []
         self.size = 0
         self._pieces: Final[dict[int, tuple[bytes, int]]] = {}
 
-    def piece(self, at: int, wanted: int) -> tuple[bytes, int]:
-        """Encodes up to ``PIECE_BYTES`` of changes, starting at ``at``, as the event fields of a
+    def encode_piece(self, index: int, wanted: int) -> tuple[bytes, int]:
+        """Encodes up to ``PIECE_BYTES`` of changes, starting at ``index``, as the event fields of a
         ``WatchResponse``. The flags ``wanted`` select the events. Returns the bytes and the index of the next
         change."""
-        place = at << 3 | wanted
-        piece = self._pieces.get(place)
+        cache_key = index << 3 | wanted
+        piece = self._pieces.get(cache_key)
         if piece is not None:
             return piece
         parts: list[bytes] = []
         size = 0
-        while at < len(self.changes):
-            change = self.changes[at]
-            more = size_of(change)
-            if size and size + more > PIECE_BYTES:
+        while index < len(self.changes):
+            change = self.changes[index]
+            change_size = size_of(change)
+            if size and size + change_size > PIECE_BYTES:
                 break
-            size += more
-            at += 1
+            size += change_size
+            index += 1
             if wanted & (REMOVALS if change.is_removed else PUTS):
                 parts.append(_encode(change, wanted & PREVIOUS != 0))
-        made = (b"".join(parts), at)
-        self._pieces[place] = made
-        return made
+        result = (b"".join(parts), index)
+        self._pieces[cache_key] = result
+        return result
 
 
 def _encode(change: Change, with_previous: bool) -> bytes:
@@ -147,12 +151,19 @@ def _encode(change: Change, with_previous: bool) -> bytes:
         previous = encode_entry(change.previous)
         parts += (b"\x1a", varint(len(previous)), previous)
     event = b"".join(parts)
-    return b"".join((_EVENTS, varint(len(event)), event))
+    return b"".join((_EVENTS_TAG, varint(len(event)), event))
 
 
 def encode_events(header: bytes, watch: int, pieces: Sequence[bytes], *, is_fragment: bool = False) -> bytes:
     """Encodes a ``WatchResponse`` with events for one watch."""
-    number = b"\x10" + varint(watch) if watch else b""
+    watch_id_field = b"\x10" + varint(watch) if watch else b""
     return b"".join(
-        (b"\x0a", varint(len(header)), header, number, _FRAGMENT if is_fragment else b"", *pieces)
+        (
+            b"\x0a",
+            varint(len(header)),
+            header,
+            watch_id_field,
+            _FRAGMENT_FIELD if is_fragment else b"",
+            *pieces,
+        )
     )

@@ -8,22 +8,29 @@ from typing import Final
 from quorate.primitives.types.etcd.handle_removals import EarlierSteps
 from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdFlag, EtcdRange, Refusal
 from quorate.shards.frontends.etcd.space import KeySpace
-from quorate.shards.frontends.etcd.watching.changes import PIECE_BYTES, Batch, Change, Load, Revision, size_of
-from quorate.shards.frontends.etcd.watching.slices import STEP_BYTES, Slices
-from quorate.shards.frontends.etcd.watching.spans import BEHIND_ALL, Span, Spans, end_of
+from quorate.shards.frontends.etcd.watching.changes import (
+    PIECE_BYTES,
+    Batch,
+    Change,
+    Revision,
+    SharedMemory,
+    size_of,
+)
+from quorate.shards.frontends.etcd.watching.slices import STEP_BYTES, WorkBudget
+from quorate.shards.frontends.etcd.watching.spans import AFTER_ALL_KEYS, Span, SpanIndex, end_of
 from quorate.shards.frontends.grpc.calls import Failure
 
 
-class Follower:
+class Subscriber:
     """Receives the changes to the keys from ``start`` up to but not including ``end``, revision by
     revision."""
 
     __slots__ = ("cursor", "end", "following", "start", "wants_previous")
 
-    def __init__(self, start: bytes, end: bytes, following: int, *, wants_previous: bool = False) -> None:
+    def __init__(self, start: bytes, end: bytes, next_revision: int, *, wants_previous: bool = False) -> None:
         self.start: Final = start
         self.end: Final = end
-        self.following = following
+        self.following = next_revision
         """The earliest revision that the subscriber still needs. Its cursor may be further ahead if its keys
         have not changed since."""
         self.wants_previous: Final = wants_previous
@@ -34,7 +41,7 @@ class Follower:
         gets nothing until it subscribes to the feed again."""
         raise NotImplementedError
 
-    def lost(self, oldest: int) -> None:
+    def on_compacted(self, oldest: int) -> None:
         """Called when the subscriber's next changes are no longer in the history, which now begins at
         ``oldest``. The subscriber gets no further changes."""
         raise NotImplementedError
@@ -43,56 +50,56 @@ class Follower:
 class Cursor:
     """A position in the history, and the subscribers that advance from there together."""
 
-    def __init__(self, slices: Slices) -> None:
+    def __init__(self, slices: WorkBudget) -> None:
         self._slices: Final = slices
-        self._spans: Final = Spans()
-        self.followers: Final[dict[Follower, Span]] = {}
-        self.done = 0
+        self._spans: Final = SpanIndex()
+        self.subscribers: Final[dict[Subscriber, Span]] = {}
+        self.delivered_revision = 0
         """The last revision that was delivered to all subscribers."""
-        self.begun = 0
+        self.started_revision = 0
         """The last revision whose delivery has begun. Only a subscriber that needs a later revision can be
         added."""
 
-    def add(self, follower: Follower) -> None:
+    def add(self, subscriber: Subscriber) -> None:
         """Adds a subscriber to this cursor."""
-        self.followers[follower] = self._spans.add(follower.start, follower.end, follower)
-        follower.cursor = self
+        self.subscribers[subscriber] = self._spans.add(subscriber.start, subscriber.end, subscriber)
+        subscriber.cursor = self
 
-    def remove(self, follower: Follower) -> None:
+    def remove(self, subscriber: Subscriber) -> None:
         """Removes a subscriber, and records in it the revision from which it must resume."""
-        self._spans.remove(self.followers.pop(follower), follower)
-        follower.cursor = None
-        follower.following = max(follower.following, self.done + 1)
+        self._spans.remove(self.subscribers.pop(subscriber), subscriber)
+        subscriber.cursor = None
+        subscriber.following = max(subscriber.following, self.delivered_revision + 1)
 
-    async def hand_on(self, revision: Revision, space: KeySpace) -> None:
+    async def deliver(self, revision: Revision, space: KeySpace) -> None:
         """Delivers the next revision to the subscribers, letting other tasks run in between. Raises Failure,
         after which the call can be retried."""
         number, spend = revision.number, self._slices.spend
-        self.begun = max(self.begun, number)
+        self.started_revision = max(self.started_revision, number)
         batches: dict[Span, Batch] = {}
-        load, earlier = Load(), EarlierSteps()
+        load, earlier = SharedMemory(), EarlierSteps()
         for part in revision.parts:
             if isinstance(part, Change):
-                earlier.change(part.entry.key, None if part.is_removed else part.entry)
-                await self._sort(part, batches, load)
+                earlier.record_change(part.entry.key, None if part.is_removed else part.entry)
+                await self._add_to_batches(part, batches, load)
             else:
-                await self._sort_removed(revision, part, earlier, space, batches=batches, load=load)
+                await self._add_removed_range(revision, part, earlier, space, batches=batches, load=load)
         for span, batch in batches.items():
             steps = 1 + min(batch.size, PIECE_BYTES) // STEP_BYTES
-            for follower in list(span.followers):
+            for subscriber in list(span.subscribers):
                 await spend(steps)
-                if follower.cursor is not self or follower.following > number:
+                if subscriber.cursor is not self or subscriber.following > number:
                     continue
-                if follower.take(batch):
-                    follower.following = number + 1
+                if subscriber.take(batch):
+                    subscriber.following = number + 1
                 else:
-                    self.remove(follower)
-        self.done = number
+                    self.remove(subscriber)
+        self.delivered_revision = number
 
-    async def _sort(self, change: Change, batches: dict[Span, Batch], load: Load) -> None:
+    async def _add_to_batches(self, change: Change, batches: dict[Span, Batch], load: SharedMemory) -> None:
         """Adds a change to the batch of each watched key range (span) that contains its key."""
         await self._slices.spend()
-        spans = self._spans.containing(change.entry.key)
+        spans = self._spans.find_containing(change.entry.key)
         if not spans:
             return
         size = size_of(change)
@@ -105,63 +112,67 @@ class Cursor:
             batch.changes.append(change)
             batch.size += size
 
-    async def _sort_removed(
+    async def _add_removed_range(
         self,
         revision: Revision,
         removed: EtcdRange,
         earlier: EarlierSteps,
         space: KeySpace,
         batches: dict[Span, Batch],
-        load: Load,
+        load: SharedMemory,
     ) -> None:
         """Adds a deletion to ``batches`` for each entry of the range ``removed``. Reads only the part of the
         range, and the values, that the subscribers need."""
-        number, put = removed.revision + 1, earlier.remove(removed)
-        concerned = await self._concerned(removed, number)
-        if not concerned:
+        number, put_entries = removed.revision + 1, earlier.remove(removed)
+        affected = await self._find_affected(removed, number)
+        if not affected:
             return
-        end = min(end_of(removed.key, removed.range_end), max(follower.end for follower in concerned))
-        flags = 0 if any(follower.wants_previous for follower in concerned) else EtcdFlag.KEYS_ONLY
-        asked = removed._replace(
-            key=max(removed.key, min(follower.start for follower in concerned)[: len(BEHIND_ALL)]),
-            range_end=end[: len(BEHIND_ALL)],
+        end = min(end_of(removed.key, removed.range_end), max(subscriber.end for subscriber in affected))
+        flags = 0 if any(subscriber.wants_previous for subscriber in affected) else EtcdFlag.KEYS_ONLY
+        key_range = removed._replace(
+            key=max(removed.key, min(subscriber.start for subscriber in affected)[: len(AFTER_ALL_KEYS)]),
+            range_end=end[: len(AFTER_ALL_KEYS)],
             flags=EtcdFlag.UNCOUNTED | flags,
         )
         try:
-            found = await space.range(asked, is_kept=True)
+            result = await space.range(key_range, is_kept=True)
         except Failure as failure:
             if failure.text != Refusal.COMPACTED:
                 raise
-            await self._lose(concerned, max((await space.state()).oldest, number + 1))
+            await self._drop_compacted(affected, max((await space.state()).oldest, number + 1))
             return
-        for entry in merge(found.page.entries, put):
-            if entry.mod_revision != number and not earlier.has_left(entry.key):
+        for entry in merge(result.page.entries, put_entries):
+            if entry.mod_revision != number and not earlier.is_untouched(entry.key):
                 await self._slices.spend()
                 continue
-            gone = EtcdEntry(entry.key, b"", number, create_revision=0, version=0, lease=0)
-            await self._sort(Change(gone, True, revision.before(entry)), batches, load)
+            tombstone = EtcdEntry(entry.key, b"", number, create_revision=0, version=0, lease=0)
+            await self._add_to_batches(
+                Change(tombstone, True, revision.previous_version_of(entry)), batches, load
+            )
 
-    async def _concerned(self, removed: EtcdRange, number: int) -> list[Follower]:
+    async def _find_affected(self, removed: EtcdRange, number: int) -> list[Subscriber]:
         """Returns the subscribers that still need the revision ``number``, and whose keys overlap the range
         that it removed."""
         start, end = removed.key, end_of(removed.key, removed.range_end)
-        found: list[Follower] = []
+        affected: list[Subscriber] = []
         for span in self._spans.all():
             await self._slices.spend()
             if span.start < end and start < span.end:
-                found += [follower for follower in span.followers if follower.following <= number]
-        return found
+                affected += [subscriber for subscriber in span.subscribers if subscriber.following <= number]
+        return affected
 
-    async def skip(self, oldest: int) -> None:
+    async def skip_to(self, oldest: int) -> None:
         """Advances the cursor to the revision ``oldest``. Subscribers that need an earlier revision are
         removed, and told that it was compacted."""
-        self.begun = max(self.begun, oldest - 1)
-        await self._lose([follower for follower in self.followers if follower.following < oldest], oldest)
-        self.done = self.begun = oldest - 1
+        self.started_revision = max(self.started_revision, oldest - 1)
+        await self._drop_compacted(
+            [subscriber for subscriber in self.subscribers if subscriber.following < oldest], oldest
+        )
+        self.delivered_revision = self.started_revision = oldest - 1
 
-    async def _lose(self, followers: list[Follower], oldest: int) -> None:
-        for follower in followers:
+    async def _drop_compacted(self, subscribers: list[Subscriber], oldest: int) -> None:
+        for subscriber in subscribers:
             await self._slices.spend()
-            if follower.cursor is self:
-                self.remove(follower)
-                follower.lost(oldest)
+            if subscriber.cursor is self:
+                self.remove(subscriber)
+                subscriber.on_compacted(oldest)

@@ -12,7 +12,7 @@ looks up one change, sends one response, or copies ``STEP_BYTES``."""
 STEP_BYTES: Final = 1024
 
 
-class Slices:
+class WorkBudget:
     """A work budget that many tasks share, and must yield to renew. So a thousand busy streams delay the node
     no longer than one stream does."""
 

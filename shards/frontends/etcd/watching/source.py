@@ -16,7 +16,7 @@ from quorate.primitives.handles.watch import WatchPort
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.router.client.client import attach
 from quorate.router.client.driver import Soon
-from quorate.router.client.trio_driver import dial_as_loaded
+from quorate.router.client.trio_driver import dial_without_refresh
 from quorate.router.links.link import ByteLink
 from quorate.shards.frontends.etcd.local_view import LocalView
 from quorate.shards.frontends.etcd.space import KeySpace
@@ -32,7 +32,7 @@ NO_EVENTS: Final = (
 )
 
 
-class Source:
+class EventSource:
     """Opens watches on the key space of one namespace, at this node or at another node."""
 
     def __init__(
@@ -54,7 +54,7 @@ class Source:
         self._soon: Final = soon
         self.primitive: PrimitiveId | None = None
         """The id of the key space that was watched most recently; None before the first watch."""
-        self._needing: Final[set[trio.CancelScope]] = set()
+        self._waiting_scopes: Final[set[trio.CancelScope]] = set()
 
     @asynccontextmanager
     async def events(self, after: int) -> AsyncIterator[WatchPort]:
@@ -75,36 +75,36 @@ class Source:
             return self._connect()
         if self._view.driver is not None or not self._is_admitted():
             raise ConnectionRefusedError("other nodes are reached through this one")
-        return await dial_as_loaded(address, self._gate.credentials)
+        return await dial_without_refresh(address, self._gate.credentials)
 
     def _is_admitted(self) -> bool:
         """Whether other nodes would accept this node as a client: it has a certificate, or access control is
         off."""
         return self._gate.credentials is not None or not self._gate.access().is_on
 
-    def _has_events(self) -> bool:
+    def _can_get_events(self) -> bool:
         return self._is_admitted() or self._view.driver is not None
 
     @contextmanager
-    def needed(self) -> Iterator[None]:
+    def require_events(self) -> Iterator[None]:
         """A context manager for code that waits for events. It raises Failure, cancelling the block, as soon
         as this node cannot get events."""
-        if self._has_events():
+        if self._can_get_events():
             with trio.CancelScope() as scope:
-                self._needing.add(scope)
+                self._waiting_scopes.add(scope)
                 try:
                     yield
                 finally:
-                    self._needing.remove(scope)
+                    self._waiting_scopes.remove(scope)
             if not scope.cancelled_caught:
                 return
         raise Failure(Status.UNAVAILABLE, NO_EVENTS)
 
     async def run(self) -> None:
-        """Periodically checks that this node can still get events, and otherwise cancels all :meth:`needed`
-        blocks. Runs until cancelled."""
+        """Periodically checks that this node can still get events, and otherwise cancels all
+        :meth:`require_events` blocks. Runs until cancelled."""
         while True:
             await trio.sleep(CHECK_S)
-            if self._needing and not self._has_events():
-                for scope in self._needing:
+            if self._waiting_scopes and not self._can_get_events():
+                for scope in self._waiting_scopes:
                     scope.cancel()

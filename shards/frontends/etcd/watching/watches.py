@@ -10,7 +10,7 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.shards.frontends.etcd.space import KeySpace, State
 from quorate.shards.frontends.etcd.watching.backlog import Backlog
 from quorate.shards.frontends.etcd.watching.changes import PREVIOUS, PUTS, REMOVALS, Batch
-from quorate.shards.frontends.etcd.watching.cursors import Follower
+from quorate.shards.frontends.etcd.watching.cursors import Subscriber
 from quorate.shards.frontends.etcd.watching.feed import Feed
 from quorate.shards.frontends.etcd.watching.spans import end_of
 from quorate.shards.frontends.etcd.wire.messages import Message, decode
@@ -35,23 +35,23 @@ _DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 _EMPTY: Final = "mvcc: watcher range is empty"
 
 
-class _Watch(Follower):
+class _Watch(Subscriber):
     """One watch of an etcd client."""
 
-    __slots__ = ("_is_divided", "_oldest", "_stream", "_wanted", "had_events", "key_bytes", "number")
+    __slots__ = ("_allows_fragments", "_oldest", "_stream", "_wanted", "had_events", "key_bytes", "number")
 
-    def __init__(self, stream: _Stream, number: int, request: Message, start: int, oldest: int) -> None:
+    def __init__(self, stream: _Stream, watch_id: int, request: Message, start: int, oldest: int) -> None:
         """``start`` is the first revision to send, and ``oldest`` is the revision to which the history was
         compacted. As in etcd, the events of ``oldest`` have no previous entries."""
         key = request.key or b"\x00"
         super().__init__(key, end_of(key, request.range_end), start, wants_previous=request.prev_kv)
         self._stream: Final = stream
-        self.number: Final = number
+        self.number: Final = watch_id
         self.key_bytes: Final = len(key) + len(request.range_end)
         filters = request.filters
         self._wanted: Final = PUTS * (_NO_PUT not in filters) + REMOVALS * (_NO_DELETE not in filters)
         self._oldest: Final = oldest
-        self._is_divided: Final[bool] = request.fragment
+        self._allows_fragments: Final[bool] = request.fragment
         self.had_events = False
         """Whether the watch has had events since the last periodic progress notification."""
 
@@ -63,19 +63,21 @@ class _Watch(Follower):
             return False
         if self.wants_previous and batch.revision > self._oldest:
             wanted += PREVIOUS
-        if not stream.backlog.offer(batch, self.number, wanted, is_divided=self._is_divided):
+        if not stream.backlog.offer(batch, self.number, wanted, is_divided=self._allows_fragments):
             stream.defer(self)
             return False
         first = batch.changes[0]
         self.had_events |= len(batch.changes) > 1 or wanted & (REMOVALS if first.is_removed else PUTS) != 0
         return True
 
-    def lost(self, oldest: int) -> None:
+    def on_compacted(self, oldest: int) -> None:
         """Ends the watch as compacted."""
         stream = self._stream
         if not stream.is_closed:
             stream.remove(self)
-            stream.backlog.tell(0, watch_id=self.number, canceled=True, compact_revision=oldest)
+            stream.backlog.send_without_events(
+                0, watch_id=self.number, canceled=True, compact_revision=oldest
+            )
 
 
 class _Stream:
@@ -94,11 +96,11 @@ class _Stream:
         self._watches: Final[dict[int, _Watch]] = {}
         self._deferred: dict[_Watch, None] = {}
         """Watches that wait for room in the backlog."""
-        self._notified: Final[dict[_Watch, None]] = {}
+        self._progress_watches: Final[dict[_Watch, None]] = {}
         """Watches that have asked for progress notices."""
         self._is_notifying = self._is_answering = self._is_resuming = False
-        self._next = 0
-        self._seen = 0
+        self._next_id = 0
+        self._max_created_revision = 0
         """The highest revision at which a watch was created."""
         self._requests: list[Message] = []
         self._requests_bytes = 0
@@ -112,7 +114,7 @@ class _Stream:
             self._requests_bytes += len(data)
             if not self._is_answering:
                 self._is_answering = True
-                self._nursery.start_soon(self._answer)
+                self._nursery.start_soon(self._answer_requests)
             if len(self._requests) >= REQUESTS_MAX or self._requests_bytes >= REQUESTS_BYTES_MAX:
                 await self._receiving.park()
             await self._feed.slices.spend()
@@ -122,8 +124,8 @@ class _Stream:
         """Ends a watch."""
         del self._watches[watch.number]
         self._deferred.pop(watch, None)
-        self._notified.pop(watch, None)
-        self._feed.leave(watch)
+        self._progress_watches.pop(watch, None)
+        self._feed.unsubscribe(watch)
         self._feed.usage.remove_watch(watch.key_bytes)
 
     async def close(self) -> None:
@@ -136,72 +138,72 @@ class _Stream:
 
     # --- Requests -------------------------------------------------------------------------------------
 
-    async def _answer(self) -> None:
+    async def _answer_requests(self) -> None:
         """Answers the queued requests, in order."""
         while self._requests:
             requests, self._requests, self._requests_bytes = self._requests, [], 0
             self._receiving.unpark()
-            present: State | Failure | None = None
+            state: State | Failure | None = None
             for request in requests:
-                await self.backlog.room()
+                await self.backlog.wait_for_room()
                 await self._feed.slices.spend(_REQUEST_STEPS)
                 if request.HasField("create_request"):
-                    present = present or await self._present()
-                    self._create(request.create_request, present)
+                    state = state or await self._read_state()
+                    self._create(request.create_request, state)
                 elif request.HasField("cancel_request"):
                     self._cancel(request.cancel_request.watch_id)
                 elif request.HasField("progress_request") and self._watches:
-                    present = present or await self._present()
-                    await self._progress(present.revision if isinstance(present, State) else 0)
+                    state = state or await self._read_state()
+                    await self._report_progress(state.revision if isinstance(state, State) else 0)
         self._is_answering = False
 
-    async def _present(self) -> State | Failure:
+    async def _read_state(self) -> State | Failure:
         """Returns the key space's current state, or the Failure that says why the caller may not read it."""
         try:
             return await self._feed.state(self._space)
         except Failure as failure:
             return failure
 
-    def _create(self, request: Message, present: State | Failure) -> None:
+    def _create(self, request: Message, state: State | Failure) -> None:
         """Creates a watch. Unless it names a start revision, it starts after everything that was committed
         when its request arrived."""
-        if isinstance(present, Failure):
-            self._refuse(0, present.text)
+        if isinstance(state, Failure):
+            self._refuse(0, state.text)
             return
         feed = self._feed
-        feed.begin(present.revision)
-        revision = max(present.revision, feed.latest)
-        objection = self._objection(request)
-        if objection:
-            self._refuse(revision, objection)
+        feed.begin(state.revision)
+        revision = max(state.revision, feed.latest)
+        refusal_text = self._refusal_reason(request)
+        if refusal_text:
+            self._refuse(revision, refusal_text)
             return
-        number = request.watch_id
-        if not number:
-            number = self._next
-            while number in self._watches:
-                number += 1
-        watch = _Watch(self, number, request, request.start_revision or revision + 1, present.oldest)
+        watch_id = request.watch_id
+        if not watch_id:
+            watch_id = self._next_id
+            while watch_id in self._watches:
+                watch_id += 1
+        watch = _Watch(self, watch_id, request, request.start_revision or revision + 1, state.oldest)
         try:
             feed.usage.add_watch(watch.key_bytes, is_resumed=request.start_revision != 0)
         except Failure as failure:
             self._refuse(revision, failure.text)
             return
         if not request.watch_id:
-            self._next = number + 1
-        self._watches[number] = watch
-        self._seen = max(self._seen, revision)
-        self.backlog.tell(revision, watch_id=number, created=True)
-        if watch.following < present.oldest:
-            watch.lost(present.oldest)
+            self._next_id = watch_id + 1
+        self._watches[watch_id] = watch
+        self._max_created_revision = max(self._max_created_revision, revision)
+        self.backlog.send_without_events(revision, watch_id=watch_id, created=True)
+        if watch.following < state.oldest:
+            watch.on_compacted(state.oldest)
             return
-        feed.follow(watch)
+        feed.subscribe(watch)
         if request.progress_notify:
-            self._notified[watch] = None
+            self._progress_watches[watch] = None
             if not self._is_notifying:
                 self._is_notifying = True
-                self._nursery.start_soon(self._notify)
+                self._nursery.start_soon(self._notify_regularly)
 
-    def _objection(self, request: Message) -> str:
+    def _refusal_reason(self, request: Message) -> str:
         """Returns why the requested watch cannot be created on this stream, or an empty string if it can."""
         if request.start_revision < 0:
             return Refusal.COMPACTED
@@ -212,38 +214,42 @@ class _Stream:
         return TOO_MANY_REQUESTS if len(self._watches) >= WATCHES_MAX else ""
 
     def _refuse(self, revision: int, reason: str) -> None:
-        self.backlog.tell(revision, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=reason)
+        self.backlog.send_without_events(
+            revision, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=reason
+        )
 
-    def _cancel(self, number: int) -> None:
-        watch = self._watches.get(number)
+    def _cancel(self, watch_id: int) -> None:
+        watch = self._watches.get(watch_id)
         if watch is not None:
             self.remove(watch)
-            self.backlog.tell(max(self._seen, self._feed.latest), watch_id=number, canceled=True)
+            self.backlog.send_without_events(
+                max(self._max_created_revision, self._feed.latest), watch_id=watch_id, canceled=True
+            )
 
     # --- Progress -------------------------------------------------------------------------------------
 
-    async def _progress(self, present: int) -> None:
+    async def _report_progress(self, current_revision: int) -> None:
         """Answers a progress request with the revision up to which all watches of the stream have had all
         events. Clients trust that revision, so nothing is sent while any watch is behind; the client then
         asks again."""
         feed = self._feed
         await feed.slices.spend(len(self._watches) // 10)
         with trio.move_on_after(PROGRESS_WAIT_S):
-            await feed.reached(max(present, feed.latest))
-        if feed.revision >= self._seen and all(map(feed.is_current, self._watches.values())):
-            self.backlog.tell(feed.revision, watch_id=_NO_WATCH)
+            await feed.wait_for_revision(max(current_revision, feed.latest))
+        if feed.revision >= self._max_created_revision and all(map(feed.is_current, self._watches.values())):
+            self.backlog.send_without_events(feed.revision, watch_id=_NO_WATCH)
 
-    async def _notify(self) -> None:
+    async def _notify_regularly(self) -> None:
         """Periodically sends the current revision to each watch that asked for progress notifications and has
         had no events since the last period."""
         feed = self._feed
         while True:
             await trio.sleep(self._progress_s)
-            for watch in list(self._notified):
-                await self.backlog.room()
+            for watch in list(self._progress_watches):
+                await self.backlog.wait_for_room()
                 await feed.slices.spend()
                 if not watch.had_events and feed.is_current(watch):
-                    self.backlog.tell(feed.revision, watch_id=watch.number)
+                    self.backlog.send_without_events(feed.revision, watch_id=watch.number)
                 watch.had_events = False
 
     # --- Slow clients ---------------------------------------------------------------------------------
@@ -253,7 +259,7 @@ class _Stream:
         self._deferred[watch] = None
         if not self._is_resuming:
             self._is_resuming = True
-            self.backlog.then(self._resume)
+            self.backlog.enqueue(self._resume)
 
     async def _resume(self) -> None:
         self._is_resuming = False
@@ -261,7 +267,7 @@ class _Stream:
             await self._feed.slices.spend()
             if watch in self._deferred:
                 del self._deferred[watch]
-                self._feed.follow(watch)
+                self._feed.subscribe(watch)
 
 
 async def serve_watches(exchange: Exchange, space: KeySpace, feed: Feed, progress_s: float) -> None:
@@ -272,7 +278,7 @@ async def serve_watches(exchange: Exchange, space: KeySpace, feed: Feed, progres
         async with trio.open_nursery() as nursery:
             stream = _Stream(exchange, space, feed, nursery, progress_s)
             try:
-                with feed.source.needed():
+                with feed.source.require_events():
                     await stream.run()
             finally:
                 stream.is_closed = True

@@ -24,35 +24,35 @@ _BY_NUMBER: Final[dict[str, dict[int, Field]]] = {
 class _Level:
     """The writer's state for one nesting level: a message that is being written as JSON."""
 
-    __slots__ = ("end", "fields", "is_in_list", "last")
+    __slots__ = ("end", "fields", "is_in_list", "last_field")
 
     def __init__(self, kind: str, end: int) -> None:
         self.fields: Final = _BY_NUMBER[kind]
         self.end: Final = end
-        self.last = 0
+        self.last_field = 0
         """The number of the last field that was written."""
         self.is_in_list = False
 
-    def before(self, field: Field) -> bytes:
+    def begin_value(self, field: Field) -> bytes:
         """Returns the JSON that must precede a value of ``field`` (separators, the field's name, brackets),
         and records the field as written."""
-        if self.is_in_list and field.number == self.last:
+        if self.is_in_list and field.number == self.last_field:
             return b","
-        gap = "]," if self.is_in_list else "," if self.last else ""
-        self.last, self.is_in_list = field.number, field.is_list
+        separator = "]," if self.is_in_list else "," if self.last_field else ""
+        self.last_field, self.is_in_list = field.number, field.is_list
         bracket = "[" if field.is_list else ""
-        return f'{gap}"{field.name}":{bracket}'.encode()
+        return f'{separator}"{field.name}":{bracket}'.encode()
 
 
 class JsonWriter:
     """Converts one encoded response to JSON, a slice at a time. The items of each repeated field must be
     adjacent in the encoding."""
 
-    __slots__ = ("_at", "_data", "_levels")
+    __slots__ = ("_data", "_levels", "_offset")
 
     def __init__(self, kind: str, data: bytes) -> None:
         self._data: Final = data
-        self._at = 0
+        self._offset = 0
         self._levels: Final[list[_Level]] = [_Level(kind, len(data))]
 
     @property
@@ -62,34 +62,34 @@ class JsonWriter:
 
     def next(self) -> bytes:
         """Returns the next slice of the JSON text."""
-        data, at, levels = self._data, self._at, self._levels
-        out = [b"" if at else b"{"]
-        left, last = SLICE_FIELDS, at + SLICE_BYTES
+        data, offset, levels = self._data, self._offset, self._levels
+        out = [b"" if offset else b"{"]
+        fields_left, slice_end = SLICE_FIELDS, offset + SLICE_BYTES
         while levels:
             level = levels[-1]
-            if at >= level.end:
+            if offset >= level.end:
                 out.append(b"]}" if level.is_in_list else b"}")
                 levels.pop()
                 continue
-            if not left or at >= last:
+            if not fields_left or offset >= slice_end:
                 break
-            left -= 1
-            tag, at = read_varint(data, at)
-            value, at = read_varint(data, at)  # A value or a length: etcd uses no other wire types.
-            end = at + value if tag & 7 == 2 else at
+            fields_left -= 1
+            tag, offset = read_varint(data, offset)
+            value, offset = read_varint(data, offset)  # A value or a length: etcd uses no other wire types.
+            end = offset + value if tag & 7 == 2 else offset
             field = level.fields.get(tag >> 3)
             if field is not None and field.kind in _BY_NUMBER:
-                out += (level.before(field), b"{")
+                out += (level.begin_value(field), b"{")
                 levels.append(_Level(field.kind, end))
                 continue
             if field is not None and (value or field.is_list):
-                out += (level.before(field), _plain(field.kind, value, data[at:end]))
-            at = end
-        self._at = at
+                out += (level.begin_value(field), _format_scalar(field.kind, value, data[offset:end]))
+            offset = end
+        self._offset = offset
         return b"".join(out)
 
 
-def _plain(kind: str, number: int, data: bytes) -> bytes:
+def _format_scalar(kind: str, number: int, data: bytes) -> bytes:
     """Returns the JSON for the value of a scalar or enum field."""
     if kind == "bytes":
         return b'"' + b2a_base64(data, newline=False) + b'"'

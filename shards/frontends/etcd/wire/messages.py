@@ -21,7 +21,7 @@ Message = Any
 Fields = dict[str, Any]
 """A message to encode: its fields by name. Fields that are missing or None are not sent."""
 
-_TEXT: Final = """
+_SCHEMA_TEXT: Final = """
 ResponseHeader: cluster_id uint 1, member_id uint 2, revision int 3, raft_term uint 4
 KeyValue: key bytes 1, create_revision int 2, mod_revision int 3, version int 4, value bytes 5, lease int 6
 Event: type EventType 1, kv KeyValue 2, prev_kv KeyValue 3
@@ -126,7 +126,7 @@ _SCALARS: Final = {
     "bytes": "TYPE_BYTES",
     "text": "TYPE_STRING",
 }
-_ENCODED: Final = ("ResponseHeader", "KeyValue", "Event", "LeaseStatus")
+_PRE_ENCODED: Final = ("ResponseHeader", "KeyValue", "Event", "LeaseStatus")
 """The message types that :func:`encode` takes as already encoded bytes, so that they can be encoded once and
 reused in many responses."""
 
@@ -147,29 +147,29 @@ def _read_fields(text: str) -> list[Field]:
 
 
 FIELDS: Final = {
-    line.partition(":")[0]: _read_fields(line.partition(":")[2]) for line in _TEXT.splitlines() if line
+    line.partition(":")[0]: _read_fields(line.partition(":")[2]) for line in _SCHEMA_TEXT.splitlines() if line
 }
 """The fields of each message, by the message's name."""
 
 
-def _describe(message: Any, field: Field, encoded: tuple[str, ...]) -> None:
+def _add_field(message: Any, field: Field, encoded: tuple[str, ...]) -> None:
     label = "LABEL_REPEATED" if field.is_list else "LABEL_OPTIONAL"
-    more: Fields = {}
+    type_options: Fields = {}
     if field.kind in encoded:
-        more = {"type": "TYPE_BYTES"}
+        type_options = {"type": "TYPE_BYTES"}
         if not field.is_list:  # With explicit presence, even an empty message is sent.
-            more["oneof_index"] = len(message.oneof_decl)
+            type_options["oneof_index"] = len(message.oneof_decl)
             message.oneof_decl.add(name=f"_{field.name}")
     elif field.kind in ENUMERATIONS:
-        more = {"type": "TYPE_ENUM", "type_name": f".{field.kind}.Names"}
+        type_options = {"type": "TYPE_ENUM", "type_name": f".{field.kind}.Names"}
     elif field.kind in FIELDS:
-        more = {"type": "TYPE_MESSAGE", "type_name": f".{field.kind}"}
+        type_options = {"type": "TYPE_MESSAGE", "type_name": f".{field.kind}"}
     else:
-        more = {"type": _SCALARS[field.kind]}
-    message.field.add(name=field.name, number=field.number, label=label, **more)
+        type_options = {"type": _SCALARS[field.kind]}
+    message.field.add(name=field.name, number=field.number, label=label, **type_options)
 
 
-def _classes(encoded: tuple[str, ...]) -> dict[str, Any]:
+def _build_classes(encoded: tuple[str, ...]) -> dict[str, Any]:
     """Builds the protobuf classes of all messages, by name. They get their own descriptor pool, because the
     program may already have etcd's messages in the default pool. Fields whose type is in ``encoded`` are
     declared as bytes."""
@@ -180,21 +180,21 @@ def _classes(encoded: tuple[str, ...]) -> dict[str, Any]:
     for kind, fields in FIELDS.items():
         message = file.message_type.add(name=kind)
         for field in fields:
-            _describe(message, field, encoded)
+            _add_field(message, field, encoded)
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     return {kind: message_factory.GetMessageClass(pool.FindMessageTypeByName(kind)) for kind in FIELDS}
 
 
-CLASSES: Final = _classes(())
+CLASSES: Final = _build_classes(())
 """The protobuf class of each message, by the message's name."""
-_WRITTEN: Final = _classes(_ENCODED)
+_ENCODING_CLASSES: Final = _build_classes(_PRE_ENCODED)
 
 
 def encode(kind: str, fields: Fields) -> bytes:
     """Encodes a message of type ``kind``. Any headers, entries and events in ``fields`` must already be
     encoded as bytes."""
-    data: bytes = _WRITTEN[kind](**fields).SerializeToString()
+    data: bytes = _ENCODING_CLASSES[kind](**fields).SerializeToString()
     return data
 
 
@@ -206,7 +206,7 @@ def decode(kind: str, data: bytes) -> Message:
         raise Malformed(str(error)) from None
 
 
-def request_of(kind: str, data: bytes) -> Message:
+def decode_request(kind: str, data: bytes) -> Message:
     """Decodes a client's message. Raises Failure."""
     try:
         return decode(kind, data)

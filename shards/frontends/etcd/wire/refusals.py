@@ -64,7 +64,7 @@ def with_cause(failure: Failure, cause: str) -> Failure:
     return Failure(failure.code, failure.text, [(CAUSE, cause.encode())])
 
 
-def elsewhere(what: str, command: str) -> Failure:
+def unserved_failure(what: str, command: str) -> Failure:
     """Returns the failure for an operation that the etcd API does not serve. Its text names the ``quorate``
     command to use instead."""
     return Failure(Status.UNIMPLEMENTED, f"etcdserver: {what} is not served here: use `quorate {command}`")

@@ -28,7 +28,7 @@ _LIMIT_MAX: Final = (1 << 32) - 1
 DESCENDING: Final = 2
 _BY_KEY: Final = 0
 _FILTERS: Final = ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision")
-_COMPARED: Final = {
+_COMPARE_FIELDS: Final = {
     EtcdTarget.VERSION: "version",
     EtcdTarget.CREATE: "create_revision",
     EtcdTarget.MOD: "mod_revision",
@@ -86,7 +86,7 @@ def delete_of(request: Message) -> EtcdDelete:
     return EtcdDelete(request.key, request.range_end, request.prev_kv * EtcdFlag.PREVIOUS)
 
 
-def is_sorted(request: Message) -> bool:
+def needs_sorting(request: Message) -> bool:
     """Whether a ``RangeRequest`` sorts by something other than the key, so that all entries must be read
     before the first can be sent."""
     return bool(request.sort_target != _BY_KEY)
@@ -95,17 +95,19 @@ def is_sorted(request: Message) -> bool:
 def range_of(request: Message) -> EtcdRange:
     """Converts a ``RangeRequest`` to a step that reads in key order. Any other sort order must be applied
     afterwards. Raises Failure."""
-    if not _is_named("SortOrder", request.sort_order) or not _is_named("SortTarget", request.sort_target):
+    if not _is_valid_enum("SortOrder", request.sort_order) or not _is_valid_enum(
+        "SortTarget", request.sort_target
+    ):
         raise refusal(BAD_SORT)
     flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
     if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
         flags &= ~EtcdFlag.KEYS_ONLY  # Sorting by value needs the values.
     if request.max_mod_revision < 0 or request.max_create_revision < 0:
         flags |= EtcdFlag.COUNT_ONLY  # No entry passes such a filter.
-    if not is_sorted(request) and request.sort_order == DESCENDING:
+    if not needs_sorting(request) and request.sort_order == DESCENDING:
         flags |= EtcdFlag.REVERSE
     limit = min(max(0, request.limit), _LIMIT_MAX - 1)
-    if is_sorted(request):
+    if needs_sorting(request):
         # If a request has a sort target but no sort order, etcd sorts only the first ``limit + 1`` entries in
         # key order.
         is_filtered = any(getattr(request, name) for name in _FILTERS)
@@ -113,60 +115,60 @@ def range_of(request: Message) -> EtcdRange:
     return EtcdRange(
         request.key,
         request.range_end,
-        _number(request.revision),
+        _clamp(request.revision),
         limit,
         flags,
-        _number(request.min_mod_revision),
-        _number(request.max_mod_revision),
-        _number(request.min_create_revision),
-        _number(request.max_create_revision),
+        _clamp(request.min_mod_revision),
+        _clamp(request.max_mod_revision),
+        _clamp(request.min_create_revision),
+        _clamp(request.max_create_revision),
     )
 
 
-def read_of(request: Message, negative: int = 0) -> Any:
+def read_of(request: Message, negative_replacement: int = 0) -> Any:
     """Converts a ``RangeRequest`` to a transaction step. Returns a ``SortedRange`` if sorting needs more data
-    than the response will contain, and otherwise an ``EtcdRange``. ``negative`` replaces a revision below 0.
-    Raises Failure."""
-    asked = range_of(request)
+    than the response will contain, and otherwise an ``EtcdRange``. ``negative_replacement`` replaces a
+    revision below 0. Raises Failure."""
+    key_range = range_of(request)
     if request.revision < 0:
-        asked = asked._replace(revision=negative)
-    if not is_sorted(request) or not asked.range_end or asked.flags & EtcdFlag.COUNT_ONLY:
-        return asked
+        key_range = key_range._replace(revision=negative_replacement)
+    if not needs_sorting(request) or not key_range.range_end or key_range.flags & EtcdFlag.COUNT_ONLY:
+        return key_range
     target, limit = request.sort_target - 1, max(0, request.limit)
-    if (limit and not asked.limit) or (request.keys_only and target == EtcdTarget.VALUE):
-        return SortedRange(asked, target, request.sort_order == DESCENDING, limit, not request.keys_only)
-    return asked
+    if (limit and not key_range.limit) or (request.keys_only and target == EtcdTarget.VALUE):
+        return SortedRange(key_range, target, request.sort_order == DESCENDING, limit, not request.keys_only)
+    return key_range
 
 
-def _is_named(enumeration: str, number: int) -> bool:
+def _is_valid_enum(enumeration: str, number: int) -> bool:
     return 0 <= number < len(ENUMERATIONS[enumeration])
 
 
-def _number(given: int) -> int:
-    return min(max(0, given), INT_MAX)
+def _clamp(number: int) -> int:
+    return min(max(0, number), INT_MAX)
 
 
 def check_of(request: Message) -> EtcdCheck:
     """Converts a ``Compare`` message to a transaction's check. Raises Failure."""
     target = request.target
-    if not _is_named("CompareTarget", target) or not _is_named("CompareResult", request.result):
+    if not _is_valid_enum("CompareTarget", target) or not _is_valid_enum("CompareResult", request.result):
         raise refusal(f"etcdserver: no compare has the target {target} and the result {request.result}")
-    number = getattr(request, _COMPARED[target]) if target in _COMPARED else 0
+    number = getattr(request, _COMPARE_FIELDS[target]) if target in _COMPARE_FIELDS else 0
     return EtcdCheck(request.key, target, request.result, number, request.value, request.range_end)
 
 
-def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -> int:
-    """Counts the comparisons and operations of a ``TxnRequest`` before they are converted. Returns ``left``
+def count_steps(request: Message, width_max: int, budget: int = LARGE_STEPS_MAX) -> int:
+    """Counts the comparisons and operations of a ``TxnRequest`` before they are converted. Returns ``budget``
     minus their number. Raises Failure if that is negative, or if a list is longer than ``width_max``."""
     sizes = (len(request.compare), len(request.success), len(request.failure))
-    left -= sum(sizes)
-    if left < 0 or max(sizes) > width_max:
+    budget -= sum(sizes)
+    if budget < 0 or max(sizes) > width_max:
         raise refusal(Refusal.TOO_MANY_STEPS)
     for operations in (request.success, request.failure):
         for operation in operations:
             if operation.HasField("request_txn"):
-                left = count_steps(operation.request_txn, width_max - max(sizes), left)
-    return left
+                budget = count_steps(operation.request_txn, width_max - max(sizes), budget)
+    return budget
 
 
 def is_serializable(request: Message) -> bool:

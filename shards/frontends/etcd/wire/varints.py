@@ -19,15 +19,15 @@ def varint(number: int) -> bytes:
     return bytes(out)
 
 
-def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Decodes the varint that starts at ``at``. Returns its value and the offset just after it."""
+def read_varint(data: bytes, offset: int) -> tuple[int, int]:
+    """Decodes the varint that starts at ``offset``. Returns its value and the offset just after it."""
     number = shift = 0
     while True:
-        if at >= len(data) or shift > 63:
+        if offset >= len(data) or shift > 63:
             raise Malformed("a number that does not end")
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         number |= (byte & 0x7F) << shift
         if byte < 0x80:
-            return number & 0xFFFFFFFFFFFFFFFF, at
+            return number & 0xFFFFFFFFFFFFFFFF, offset
         shift += 7

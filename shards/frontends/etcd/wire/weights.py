@@ -13,12 +13,12 @@ from quorate.shards.frontends.grpc.wire.status import Status
 PARTS_MAX: Final = 65_536
 """The maximum total number of fields and list items in a request, including those of nested messages."""
 DEPTH_MAX: Final = 100
-ANY: Final = 1 << 32
+UNBOUNDED: Final = 1 << 32
 """The entry count that stands for a response of unbounded size."""
-_ANSWERED: Final[dict[str, int]] = {"LeaseLeasesRequest": ANY, "LeaderRequest": 1}
+_FIXED_ENTRY_COUNTS: Final[dict[str, int]] = {"LeaseLeasesRequest": UNBOUNDED, "LeaderRequest": 1}
 """The maximum number of entries in the response, for request types where it does not depend on the request's
 fields."""
-_INNER: Final[dict[str, dict[int, str]]] = {
+_NESTED_FIELDS: Final[dict[str, dict[int, str]]] = {
     kind: {field.number: field.kind for field in fields if field.kind in FIELDS or field.is_list}
     for kind, fields in FIELDS.items()
 }
@@ -35,10 +35,10 @@ def check_parts(path: bytes, message: bytes) -> None:
     """Raises Failure if a request to the method at ``path`` has too many fields and list items. May raise
     Malformed."""
     if len(message) > PARTS_MAX:
-        Weight(path, message)
+        RequestCost(path, message)
 
 
-class Weight:
+class RequestCost:
     """The estimated cost of one request, found by scanning its encoded form."""
 
     __slots__ = ("_kind", "_parts", "entries", "is_local")
@@ -49,53 +49,53 @@ class Weight:
         kind = path.rpartition(b"/")[2].decode("latin-1") + "Request"
         self._kind: Final = kind
         self._parts = 0
-        self.entries = _ANSWERED.get(kind, 0)
+        self.entries = _FIXED_ENTRY_COUNTS.get(kind, 0)
         """An upper bound on the number of entries in the response."""
         self.is_local = False
         """Whether the request is a range that needs no leader."""
-        if kind in _INNER:  # Other methods take only a few plain fields.
+        if kind in _NESTED_FIELDS:  # Other methods take only a few plain fields.
             self._walk(kind, message, 0, len(message), 0)
 
-    def _walk(self, kind: str, data: bytes, at: int, end: int, depth: int) -> None:
+    def _walk(self, kind: str, data: bytes, offset: int, end: int, depth: int) -> None:
         if depth > DEPTH_MAX:
             raise Malformed(f"messages are nested more than {DEPTH_MAX} deep")
-        inner = _INNER[kind]
-        given = 0  # Bit N is set if field N (below 16) has a nonzero value or length.
-        third = 0  # The value of field 3.
-        while at < end:
+        nested_fields = _NESTED_FIELDS[kind]
+        set_fields = 0  # Bit N is set if field N (below 16) has a nonzero value or length.
+        field_3 = 0  # The value of field 3.
+        while offset < end:
             self._parts += 1
-            tag, at = read_varint(data, at)
-            number, form, value = tag >> 3, tag & 7, 0
-            if form == 0 or form == 2:
-                value, at = read_varint(data, at)
-            elif form == 1 or form == 5:
-                at += 8 if form == 1 else 4
-            if form == 2:
-                start, at = at, at + value
-                if at > end:
+            tag, offset = read_varint(data, offset)
+            number, wire_type, value = tag >> 3, tag & 7, 0
+            if wire_type == 0 or wire_type == 2:
+                value, offset = read_varint(data, offset)
+            elif wire_type == 1 or wire_type == 5:
+                offset += 8 if wire_type == 1 else 4
+            if wire_type == 2:
+                start, offset = offset, offset + value
+                if offset > end:
                     raise Malformed("a field is cut off")
-                if number in inner:
-                    if inner[number] in _INNER:
-                        self._walk(inner[number], data, start, at, depth + 1)
+                if number in nested_fields:
+                    if nested_fields[number] in _NESTED_FIELDS:
+                        self._walk(nested_fields[number], data, start, offset, depth + 1)
                     else:
                         self._parts += value  # A packed list.
             if self._parts > PARTS_MAX:
                 raise too_many_parts(self._kind)
             if number < 16:
-                given = given | 1 << number if value else given & ~(1 << number)
+                set_fields = set_fields | 1 << number if value else set_fields & ~(1 << number)
             if number == 3:
-                third = value
-        self._count(kind, given, third, depth)
+                field_3 = value
+        self._count_entries(kind, set_fields, field_3, depth)
 
-    def _count(self, kind: str, given: int, third: int, depth: int) -> None:
-        has_second = bool(given & 1 << 2)
+    def _count_entries(self, kind: str, set_fields: int, field_3: int, depth: int) -> None:
+        has_field_2 = bool(set_fields & 1 << 2)
         if kind == "RangeRequest":  # 2: range_end, 3: limit, 7: serializable, 9: count_only
-            self.is_local = not depth and bool(given & 1 << 7)
-            if not given & 1 << 9:
-                self.entries += min(third or ANY, ANY) if has_second else 1
-        elif kind == "DeleteRangeRequest" and third:  # 2: range_end, 3: prev_kv
-            self.entries += ANY if has_second else 1
-        elif kind == "PutRequest" and given & 1 << 4:  # prev_kv
+            self.is_local = not depth and bool(set_fields & 1 << 7)
+            if not set_fields & 1 << 9:
+                self.entries += min(field_3 or UNBOUNDED, UNBOUNDED) if has_field_2 else 1
+        elif kind == "DeleteRangeRequest" and field_3:  # 2: range_end, 3: prev_kv
+            self.entries += UNBOUNDED if has_field_2 else 1
+        elif kind == "PutRequest" and set_fields & 1 << 4:  # prev_kv
             self.entries += 1
-        elif kind == "LeaseTimeToLiveRequest" and has_second:  # keys
-            self.entries += ANY
+        elif kind == "LeaseTimeToLiveRequest" and has_field_2:  # keys
+            self.entries += UNBOUNDED

@@ -30,7 +30,7 @@ from quorate.shards.frontends.grpc.wire.headers import (
     Encoder,
     Field,
     TooManyHeaders,
-    literal,
+    encode_literal,
 )
 from quorate.shards.frontends.grpc.wire.requests import Malformed, Request
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -121,14 +121,14 @@ PING_S: Final = 5.0
 """The minimum number of seconds between two pings from a client that makes no calls, as in etcd."""
 PING_STRIKES_MAX: Final = 2
 """The number of pings that may arrive less than ``PING_S`` apart before the connection is closed."""
-CHORES_MAX: Final = 20_000
+OVERHEAD_FRAMES_MAX: Final = 20_000
 """The burst limit on overhead frames: frames that cause work without making a request, such as
 cancellations."""
-CHORES_PER_S: Final = 2000
+OVERHEAD_FRAMES_PER_S: Final = 2000
 """The sustained rate limit on frames that cause work without making a request."""
-_REQUESTS_MAX: Final = 256
+_CACHED_REQUESTS_MAX: Final = 256
 """The maximum number of parsed header blocks that a connection caches."""
-_REMEMBERED_BYTES_MAX: Final = 256
+_CACHED_BLOCK_BYTES_MAX: Final = 256
 
 _FRAME: Final = struct.Struct(">HBBBI")
 """The frame header: length (as 16 and 8 bits), type, flags and stream id."""
@@ -140,31 +140,33 @@ _FRAME_PREFIX: Final = struct.Struct(">HBBBIBI")
 
 def encode_refusal(text: str) -> bytes:
     """Returns the frames that turn an HTTP/2 client away: empty SETTINGS, then a GOAWAY with ``text``."""
-    return frame(SETTINGS, 0, 0, b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode())
+    return encode_frame(SETTINGS, 0, 0, b"") + encode_frame(
+        GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode()
+    )
 
 
-def too_large(size: int, size_max: int) -> str:
+def too_large_text(size: int, size_max: int) -> str:
     """gRPC's standard text for a message that is too large. Clients compare it."""
     return f"grpc: received message larger than max ({size} vs. {size_max})"
 
 
-def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+def encode_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     """Encodes a frame."""
     length = len(payload)
     return _FRAME.pack(length >> 8, length & 0xFF, kind, flags, stream) + payload
 
 
 _LENGTHS: Final[dict[int, int]] = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
-_BEGIN_HEAD: Final = frame(HEADERS, END_HEADERS, 0, BEGIN)[:5]
-_SUCCESS_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
+_BEGIN_HEAD: Final = encode_frame(HEADERS, END_HEADERS, 0, BEGIN)[:5]
+_SUCCESS_HEAD: Final = encode_frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
 """The precomputed frame headers, without the stream id, for the usual response headers and success
 trailers."""
 
 
-def _greeting(streams_max: int) -> bytes:
+def _encode_server_preface(streams_max: int) -> bytes:
     limits = struct.pack(">HIHI", MAX_CONCURRENT_STREAMS, streams_max, MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX)
     room = (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big")
-    return frame(SETTINGS, 0, 0, limits) + frame(WINDOW_UPDATE, 0, 0, room)
+    return encode_frame(SETTINGS, 0, 0, limits) + encode_frame(WINDOW_UPDATE, 0, 0, room)
 
 
 class NotHttp2(Exception):
@@ -187,7 +189,6 @@ class Call:
     __slots__ = (
         "cancel",
         "credit",
-        "drained",
         "failure",
         "has_begun",
         "has_ended",
@@ -199,6 +200,7 @@ class Call:
         "leave",
         "missing",
         "offset",
+        "on_drained",
         "partial",
         "path",
         "read",
@@ -210,7 +212,7 @@ class Call:
         "trailers",
         "unsent",
         "unsent_bytes",
-        "used",
+        "window_used",
     )
 
     def __init__(self, stream: int, request: Request) -> None:
@@ -241,7 +243,7 @@ class Call:
         """Whether the call is a WebSocket, whose request body never ends."""
         # State of the outgoing direction.
         self.has_begun = False
-        self.used = 0
+        self.window_used = 0
         """How much of the client's window for the stream is used up."""
         self.unsent: deque[bytes] = deque()
         """The data that is waiting for room in the client's flow-control windows."""
@@ -266,7 +268,7 @@ class Call:
         self.read: bytes | None = None
         """The request of a read-only call, kept so that the read can be repeated if its answer is dropped;
         otherwise None."""
-        self.drained: Callable[[], object] | None = None
+        self.on_drained: Callable[[], object] | None = None
         """The callback to run when the call has no more data waiting for the client's flow-control
         windows."""
 
@@ -282,34 +284,34 @@ class Http2Connection:
 
     __slots__ = (
         "_block",
+        "_budget_refilled_s",
+        "_cache_version",
         "_calls",
-        "_chores",
-        "_chores_s",
         "_credit",
         "_decoder",
         "_deferred",
         "_encoder",
-        "_held",
+        "_goaway_stream",
+        "_has_sent_since_ping",
+        "_has_settings",
+        "_held_bytes",
         "_in",
         "_inflated",
-        "_is_settled",
-        "_is_useful",
-        "_large",
-        "_last",
-        "_last_taken",
+        "_large_bytes",
+        "_last_stream",
         "_now",
         "_out",
+        "_overhead_budget",
         "_overloaded",
         "_pinged_s",
         "_queued_large",
-        "_ready",
+        "_ready_bytes",
         "_requests",
-        "_requests_at",
         "_stream_window",
         "_streams_max",
         "_strikes",
         "_stuck",
-        "_unsent",
+        "_unsent_bytes",
         "_waiting",
         "_window",
         "inflated_bytes_max",
@@ -327,25 +329,25 @@ class Http2Connection:
         """The received bytes of an incomplete frame."""
         self.is_greeted = False
         """Whether the client has shown that it speaks HTTP/2."""
-        self._is_settled = False
+        self._has_settings = False
         """Whether the client's first frame, which must be SETTINGS, has arrived."""
         self._calls: Final[dict[int, Call]] = {}
-        self._last = 0
+        self._last_stream = 0
         """The last stream that the client has opened."""
-        self._last_taken = -1
+        self._goaway_stream = -1
         """After a GOAWAY, the last stream that is still served; -1 while new calls are accepted."""
         self._block: tuple[int, int, bytes] | None = None
         """An incomplete header block: its stream, the flags of its first frame, and its bytes so far."""
         self._decoder: Final = Decoder()
         self._requests: Final[dict[bytes, Request]] = {}
         """A cache of parsed header blocks, since most calls of a client have identical headers."""
-        self._requests_at = 0
+        self._cache_version = 0
         """The value of the decoder's ``changes`` for which the cache ``_requests`` is valid."""
         self._credit = WINDOW_BYTES
         """Bytes that the client may send for all calls."""
-        self._held = 0
+        self._held_bytes = 0
         """The received bytes that are buffered for calls in progress."""
-        self._large = 0
+        self._large_bytes = 0
         """The total window granted for messages that are larger than a stream's window."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
         """The calls with a large message that are waiting for window until fewer large messages are in
@@ -363,18 +365,18 @@ class Http2Connection:
         self._now = 0.0
         self._pinged_s = -math.inf
         self._strikes = 0
-        self._is_useful = False
+        self._has_sent_since_ping = False
         """Whether something was sent for a call since the last ping."""
-        self._chores = CHORES_MAX
+        self._overhead_budget = OVERHEAD_FRAMES_MAX
         """How many more overhead frames, which cause work without making a request, the client may send."""
-        self._chores_s = 0.0
-        """When ``_chores`` was last refilled."""
+        self._budget_refilled_s = 0.0
+        """When ``_overhead_budget`` was last refilled."""
         self._encoder: Final = Encoder()
         self._out: Final[list[bytes]] = []
         """Frames that can be sent."""
-        self._ready = 0
+        self._ready_bytes = 0
         """The total size of the frames in ``_out``."""
-        self._unsent = 0
+        self._unsent_bytes = 0
         """The number of bytes that are waiting for room in the client's flow-control windows."""
         self._window = STREAM_WINDOW_BYTES
         """The connection's send window: how many bytes may still be sent over all calls."""
@@ -399,7 +401,7 @@ class Http2Connection:
     @property
     def queued_bytes(self) -> int:
         """The number of outgoing bytes that :meth:`take` has not returned yet."""
-        return self._ready + self._unsent
+        return self._ready_bytes + self._unsent_bytes
 
     @property
     def unparsed_bytes(self) -> int:
@@ -416,14 +418,14 @@ class Http2Connection:
     def congested_bytes(self) -> int:
         """The number of unsent bytes if the connection is congested, that is, if many calls together have too
         much unsent data; otherwise 0."""
-        if self._unsent > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
-            return self._unsent
+        if self._unsent_bytes > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
+            return self._unsent_bytes
         return 0
 
     @property
     def ready_bytes(self) -> int:
         """The number of outgoing bytes that are ready to send, and not waiting for a flow-control window."""
-        return self._ready
+        return self._ready_bytes
 
     # --- What comes in --------------------------------------------------------------------------------------
 
@@ -435,31 +437,38 @@ class Http2Connection:
         self._inflated = 0
         if self._in:
             data = self._in + data
-        at, end = 0, len(data)
+        offset, end = 0, len(data)
         if not self.is_greeted:
             if not PREFACE.startswith(data[: len(PREFACE)]):
                 raise NotHttp2(data)
             if end < len(PREFACE):
                 self._in = data
                 return events
-            self.is_greeted, at = True, len(PREFACE)
-            self._chores_s = now
-            self._put(_greeting(self._streams_max))
-        while at + HEAD_BYTES <= end:
-            length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
+            self.is_greeted, offset = True, len(PREFACE)
+            self._budget_refilled_s = now
+            self._put(_encode_server_preface(self._streams_max))
+        while offset + HEAD_BYTES <= end:
+            length = data[offset] << 16 | data[offset + 1] << 8 | data[offset + 2]
             if length > FRAME_BYTES_MAX:
-                raise self._broken(FRAME_SIZE_ERROR, "a frame is too large")
-            if not self._is_settled:
-                if data[at + 3] != SETTINGS or data[at + 4] & ACK:
-                    raise self._broken(PROTOCOL_ERROR, "the first frame must be SETTINGS")
-                self._is_settled = True
-            after = at + HEAD_BYTES + length
-            if after > end:
+                raise self._fail_connection(FRAME_SIZE_ERROR, "a frame is too large")
+            if not self._has_settings:
+                if data[offset + 3] != SETTINGS or data[offset + 4] & ACK:
+                    raise self._fail_connection(PROTOCOL_ERROR, "the first frame must be SETTINGS")
+                self._has_settings = True
+            frame_end = offset + HEAD_BYTES + length
+            if frame_end > end:
                 break
-            stream = (data[at + 5] & 0x7F) << 24 | data[at + 6] << 16 | data[at + 7] << 8 | data[at + 8]
-            self._frame(data[at + 3], data[at + 4], stream, data[at + HEAD_BYTES : after], events)
-            at = after
-        self._in = data[at:] if at < end else b""
+            stream = (
+                (data[offset + 5] & 0x7F) << 24
+                | data[offset + 6] << 16
+                | data[offset + 7] << 8
+                | data[offset + 8]
+            )
+            self._on_frame(
+                data[offset + 3], data[offset + 4], stream, data[offset + HEAD_BYTES : frame_end], events
+            )
+            offset = frame_end
+        self._in = data[offset:] if offset < end else b""
         return events
 
     def resume(self) -> list[Event]:
@@ -469,191 +478,197 @@ class Http2Connection:
         if self._deferred and self.inflated_bytes_max >= MESSAGE_BYTES_MAX:
             self._inflated = 0
             for call in list(self._deferred):
-                self._hold(call, -self._deferred.pop(call))
+                self._add_held_bytes(call, -self._deferred.pop(call))
                 if call.status < 0:
-                    self._messages(call, b"", events)
+                    self._extract_messages(call, b"", events)
         return events
 
     def _put(self, data: bytes) -> None:
         """Queues an encoded frame for sending."""
         self._out.append(data)
-        self._ready += len(data)
+        self._ready_bytes += len(data)
 
-    def _broken(self, code: int, text: str) -> Broken:
+    def _fail_connection(self, code: int, text: str) -> Broken:
         """Queues a GOAWAY that tells the client why the connection ends, and returns the exception to raise.
         No data is sent after it."""
         self._waiting.clear()
         self._stuck.clear()
-        last = self._last if self._last_taken < 0 else self._last_taken
-        self._put(frame(GOAWAY, 0, 0, struct.pack(">II", last, code) + text.encode()))
+        last = self._last_stream if self._goaway_stream < 0 else self._goaway_stream
+        self._put(encode_frame(GOAWAY, 0, 0, struct.pack(">II", last, code) + text.encode()))
         return Broken(text)
 
-    def _frame(self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+    def _on_frame(self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
         if self._block is not None and kind != CONTINUATION:
-            raise self._broken(PROTOCOL_ERROR, "a header block was not finished")
+            raise self._fail_connection(PROTOCOL_ERROR, "a header block was not finished")
         if kind == DATA:
-            self._data(flags, stream, payload, events)
+            self._on_data(flags, stream, payload, events)
         elif kind == HEADERS:
             if flags & (PADDED | HAS_PRIORITY):
-                payload = self._unpadded(flags, payload)
+                payload = self._strip_padding(flags, payload)
             if flags & END_HEADERS:
-                self._headers(stream, flags, payload, events)
+                self._on_headers(stream, flags, payload, events)
             else:
                 self._block = stream, flags, payload
         elif kind == WINDOW_UPDATE:
-            self._check(kind, stream, len(payload))
-            self._more_window(stream, int.from_bytes(payload, "big") & WINDOW_BYTES_MAX, events)
+            self._check_frame(kind, stream, len(payload))
+            self._on_window_update(stream, int.from_bytes(payload, "big") & WINDOW_BYTES_MAX, events)
         else:
-            self._other_frame(kind, flags, stream, payload, events)
+            self._on_other_frame(kind, flags, stream, payload, events)
 
-    def _other_frame(self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
-        self._check(kind, stream, len(payload))
+    def _on_other_frame(
+        self, kind: int, flags: int, stream: int, payload: bytes, events: list[Event]
+    ) -> None:
+        self._check_frame(kind, stream, len(payload))
         if kind == CONTINUATION:
-            self._continue(flags, stream, payload, events)
+            self._on_continuation(flags, stream, payload, events)
         elif kind == PING:
             if not flags & ACK:
-                self._ping(payload)
+                self._on_ping(payload)
         elif kind == SETTINGS:
             if not flags & ACK:
-                self._settings(payload)
+                self._on_settings(payload)
             elif payload:
-                raise self._broken(FRAME_SIZE_ERROR, "an acknowledgement has settings")
+                raise self._fail_connection(FRAME_SIZE_ERROR, "an acknowledgement has settings")
         elif kind == PUSH_PROMISE:
-            raise self._broken(PROTOCOL_ERROR, "a client cannot push")
+            raise self._fail_connection(PROTOCOL_ERROR, "a client cannot push")
         elif kind != GOAWAY:  # A client that leaves closes the connection itself.
-            self._spend(1)
+            self._charge_overhead(1)
             call = self._calls.get(stream) if kind == RST_STREAM else None
             if call is not None:
                 self._finish(call)
                 events.append((call, None, False))
 
-    def _check(self, kind: int, stream: int, length: int) -> None:
+    def _check_frame(self, kind: int, stream: int, length: int) -> None:
         """Raises :class:`Broken` if a frame has a wrong length or stream."""
         if length != _LENGTHS.get(kind, length):
-            raise self._broken(FRAME_SIZE_ERROR, "a frame has a wrong length")
+            raise self._fail_connection(FRAME_SIZE_ERROR, "a frame has a wrong length")
         if kind in (SETTINGS, PING, GOAWAY):
             if stream:
-                raise self._broken(PROTOCOL_ERROR, "a frame of the connection names a stream")
+                raise self._fail_connection(PROTOCOL_ERROR, "a frame of the connection names a stream")
         elif kind in (RST_STREAM, PRIORITY):
-            if not stream or (kind == RST_STREAM and stream > self._last):
-                raise self._broken(PROTOCOL_ERROR, "a frame names no stream")
-        elif kind == WINDOW_UPDATE and stream > self._last:
-            raise self._broken(PROTOCOL_ERROR, "a frame names a stream that was not opened")
+            if not stream or (kind == RST_STREAM and stream > self._last_stream):
+                raise self._fail_connection(PROTOCOL_ERROR, "a frame names no stream")
+        elif kind == WINDOW_UPDATE and stream > self._last_stream:
+            raise self._fail_connection(PROTOCOL_ERROR, "a frame names a stream that was not opened")
 
-    def _spend(self, chores: int) -> None:
+    def _charge_overhead(self, frames: int) -> None:
         """Charges the rate limit for frames that cause work without making a request. Raises :class:`Broken`
         if the client exceeds it."""
-        self._chores -= chores
-        if self._chores < 0:
-            earned = int(min((self._now - self._chores_s) * CHORES_PER_S, CHORES_MAX))
-            self._chores = min(self._chores + earned, CHORES_MAX)
-            self._chores_s = self._now
-            if self._chores < 0:
-                raise self._broken(ENHANCE_YOUR_CALM, "too many calls were cancelled, or other frames sent")
+        self._overhead_budget -= frames
+        if self._overhead_budget < 0:
+            earned = int(
+                min((self._now - self._budget_refilled_s) * OVERHEAD_FRAMES_PER_S, OVERHEAD_FRAMES_MAX)
+            )
+            self._overhead_budget = min(self._overhead_budget + earned, OVERHEAD_FRAMES_MAX)
+            self._budget_refilled_s = self._now
+            if self._overhead_budget < 0:
+                raise self._fail_connection(
+                    ENHANCE_YOUR_CALM, "too many calls were cancelled, or other frames sent"
+                )
 
-    def _ping(self, payload: bytes) -> None:
+    def _on_ping(self, payload: bytes) -> None:
         """Answers a ping. Frequent pings are only tolerated while calls are being answered; otherwise this
         raises :class:`Broken`."""
-        self._put(frame(PING, ACK, 0, payload))
-        if self._is_useful:
-            self._is_useful = False
+        self._put(encode_frame(PING, ACK, 0, payload))
+        if self._has_sent_since_ping:
+            self._has_sent_since_ping = False
             self._strikes = 0
         elif self._now - self._pinged_s < PING_S:
             self._strikes += 1
             if self._strikes > PING_STRIKES_MAX:
-                raise self._broken(ENHANCE_YOUR_CALM, "too_many_pings")  # Clients know this text.
+                raise self._fail_connection(ENHANCE_YOUR_CALM, "too_many_pings")  # Clients know this text.
         self._pinged_s = self._now
 
-    def _settings(self, payload: bytes) -> None:
+    def _on_settings(self, payload: bytes) -> None:
         if len(payload) % 6:
-            raise self._broken(FRAME_SIZE_ERROR, "settings have a wrong length")
-        self._spend(1 + len(self._stuck))
-        for at in range(0, len(payload), 6):
-            name = int.from_bytes(payload[at : at + 2], "big")
-            value = int.from_bytes(payload[at + 2 : at + 6], "big")
+            raise self._fail_connection(FRAME_SIZE_ERROR, "settings have a wrong length")
+        self._charge_overhead(1 + len(self._stuck))
+        for offset in range(0, len(payload), 6):
+            name = int.from_bytes(payload[offset : offset + 2], "big")
+            value = int.from_bytes(payload[offset + 2 : offset + 6], "big")
             if name == HEADER_TABLE_SIZE:
                 self._encoder.limit_table(value)
             elif name == INITIAL_WINDOW_SIZE:
                 if value > WINDOW_BYTES_MAX:
-                    raise self._broken(FLOW_CONTROL_ERROR, "a window is too large")
+                    raise self._fail_connection(FLOW_CONTROL_ERROR, "a window is too large")
                 self._stream_window = value
             elif (name == ENABLE_PUSH and value > 1) or (
                 name == MAX_FRAME_SIZE and not FRAME_BYTES_MAX <= value < 1 << 24
             ):
-                raise self._broken(PROTOCOL_ERROR, "a setting has a wrong value")
-        self._put(frame(SETTINGS, ACK, 0, b""))
+                raise self._fail_connection(PROTOCOL_ERROR, "a setting has a wrong value")
+        self._put(encode_frame(SETTINGS, ACK, 0, b""))
         self._waiting.update(self._stuck)
         self._stuck.clear()
 
-    def _more_window(self, stream: int, more: int, events: list[Event]) -> None:
+    def _on_window_update(self, stream: int, increment: int, events: list[Event]) -> None:
         if not stream:
-            self._window += more
-            if not more or self._window > WINDOW_BYTES_MAX:
-                code = FLOW_CONTROL_ERROR if more else PROTOCOL_ERROR
-                raise self._broken(code, "a window is changed to a wrong size")
+            self._window += increment
+            if not increment or self._window > WINDOW_BYTES_MAX:
+                code = FLOW_CONTROL_ERROR if increment else PROTOCOL_ERROR
+                raise self._fail_connection(code, "a window is changed to a wrong size")
             return
         call = self._calls.get(stream)
         if call is None:
             return
-        call.used -= more
-        if not more or self._stream_window - call.used > WINDOW_BYTES_MAX:
-            self._drop(call, FLOW_CONTROL_ERROR if more else PROTOCOL_ERROR, events)
+        call.window_used -= increment
+        if not increment or self._stream_window - call.window_used > WINDOW_BYTES_MAX:
+            self._drop(call, FLOW_CONTROL_ERROR if increment else PROTOCOL_ERROR, events)
         elif self._stuck and self._stuck.pop(stream, None) is not None:
             self._waiting[stream] = call
 
     # --- Headers ---
 
-    def _unpadded(self, flags: int, payload: bytes) -> bytes:
+    def _strip_padding(self, flags: int, payload: bytes) -> bytes:
         begin, end = 0, len(payload)
         if flags & PADDED:
             if not payload:
-                raise self._broken(FRAME_SIZE_ERROR, "the length of the padding is missing")
+                raise self._fail_connection(FRAME_SIZE_ERROR, "the length of the padding is missing")
             begin, end = 1, end - payload[0]
         if flags & HAS_PRIORITY:
             begin += 5
         if begin > end:
-            raise self._broken(PROTOCOL_ERROR, "a frame has too much padding")
+            raise self._fail_connection(PROTOCOL_ERROR, "a frame has too much padding")
         return payload[begin:end]
 
-    def _continue(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+    def _on_continuation(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
         if self._block is None or self._block[0] != stream:
-            raise self._broken(PROTOCOL_ERROR, "a continuation continues nothing")
-        _, first, block = self._block
-        self._spend(1)
+            raise self._fail_connection(PROTOCOL_ERROR, "a continuation continues nothing")
+        _, first_flags, block = self._block
+        self._charge_overhead(1)
         block += payload
         if len(block) > BLOCK_BYTES_MAX or not (payload or flags & END_HEADERS):
-            raise self._broken(ENHANCE_YOUR_CALM, "a header block is too large")
+            raise self._fail_connection(ENHANCE_YOUR_CALM, "a header block is too large")
         if flags & END_HEADERS:
             self._block = None
-            self._headers(stream, first, block, events)
+            self._on_headers(stream, first_flags, block, events)
         else:
-            self._block = stream, first, block
+            self._block = stream, first_flags, block
 
-    def _headers(self, stream: int, flags: int, block: bytes, events: list[Event]) -> None:
+    def _on_headers(self, stream: int, flags: int, block: bytes, events: list[Event]) -> None:
         call = self._calls.get(stream)
         if call is not None:
             try:
-                self._trailers(call, flags, self._decode(block), events)
+                self._on_trailers(call, flags, self._decode(block), events)
             except Malformed:
                 self._drop(call, PROTOCOL_ERROR, events)
             return
-        if not stream & 1 or stream <= self._last:
+        if not stream & 1 or stream <= self._last_stream:
             if stream & 1 and flags & END_STREAM and self._are_trailers(block):
-                self._spend(1)  # Late trailers are ignored, like late data.
+                self._charge_overhead(1)  # Late trailers are ignored, like late data.
                 return
-            code = STREAM_CLOSED if stream == self._last else PROTOCOL_ERROR
-            raise self._broken(code, "a stream cannot be used again")
-        self._last = stream
-        request = self._requests.get(block) if self._requests_at == self._decoder.changes else None
+            code = STREAM_CLOSED if stream == self._last_stream else PROTOCOL_ERROR
+            raise self._fail_connection(code, "a stream cannot be used again")
+        self._last_stream = stream
+        request = self._requests.get(block) if self._cache_version == self._decoder.changes else None
         if request is None:
             try:
                 request = self._read_request(block)
             except Malformed:
-                self._spend(1)
+                self._charge_overhead(1)
                 self._reset(stream, PROTOCOL_ERROR)
                 return
-        if len(self._calls) >= self._streams_max or self._last_taken >= 0:
-            self._spend(1)
+        if len(self._calls) >= self._streams_max or self._goaway_stream >= 0:
+            self._charge_overhead(1)
             self._reset(stream, REFUSED_STREAM)  # This tells the client that it can safely retry.
             return
         call = Call(stream, request)
@@ -675,7 +690,7 @@ class Http2Connection:
         except TooManyHeaders as many:  # mypyc gives a name one type.
             raise Malformed(str(many)) from None
         except BadHeaders as error:
-            raise self._broken(COMPRESSION_ERROR, str(error)) from None
+            raise self._fail_connection(COMPRESSION_ERROR, str(error)) from None
 
     def _are_trailers(self, block: bytes) -> bool:
         """Whether a header block for a closed stream is only trailers. The block is decoded in any case,
@@ -691,57 +706,57 @@ class Http2Connection:
         request = Request(self._decode(block))
         # A short block can decode to a long header list, so do not cache the headers of an unauthenticated
         # client.
-        may_remember = len(block) <= _REMEMBERED_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
+        may_remember = len(block) <= _CACHED_BLOCK_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
         if may_remember and changes == self._decoder.changes:
-            if self._requests_at != changes or len(self._requests) >= _REQUESTS_MAX:
+            if self._cache_version != changes or len(self._requests) >= _CACHED_REQUESTS_MAX:
                 self._requests.clear()
-                self._requests_at = changes
+                self._cache_version = changes
             self._requests[block] = request
         return request
 
-    def _trailers(self, call: Call, flags: int, headers: list[Field], events: list[Event]) -> None:
+    def _on_trailers(self, call: Call, flags: int, headers: list[Field], events: list[Event]) -> None:
         """Handles headers that follow a request's messages. gRPC clients do not send them."""
         if call.has_ended:
-            raise self._broken(STREAM_CLOSED, "a call goes on behind its end")
+            raise self._fail_connection(STREAM_CLOSED, "a call goes on behind its end")
         if not flags & END_STREAM or any(name[:1] == b":" for name, _ in headers):
             self._drop(call, PROTOCOL_ERROR, events)
             return
         call.has_ended = True
-        self._messages(call, b"", events)
+        self._extract_messages(call, b"", events)
 
     # --- Messages ---
 
-    def _data(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
+    def _on_data(self, flags: int, stream: int, payload: bytes, events: list[Event]) -> None:
         size = len(payload)
         self._credit -= size
         if self._credit < WINDOW_BYTES // 2:
             if self._credit < 0:
-                raise self._broken(FLOW_CONTROL_ERROR, "the client has sent more than it may")
-            self._grant(0, WINDOW_BYTES - self._credit)
+                raise self._fail_connection(FLOW_CONTROL_ERROR, "the client has sent more than it may")
+            self._send_window_update(0, WINDOW_BYTES - self._credit)
             self._credit = WINDOW_BYTES
         call = self._calls.get(stream)
         if call is None:
-            if not stream & 1 or stream > self._last:
-                raise self._broken(PROTOCOL_ERROR, "data has no call")
+            if not stream & 1 or stream > self._last_stream:
+                raise self._fail_connection(PROTOCOL_ERROR, "data has no call")
             # The call has ended before the client had sent all. RFC 9113, 5.1, says to discard the rest:
             # nginx takes a second reset for the failure of a call that has succeeded.
-            self._spend(1)
+            self._charge_overhead(1)
             return
         call.credit -= size
         if call.has_ended or call.credit < 0:
             self._drop(call, STREAM_CLOSED if call.has_ended else FLOW_CONTROL_ERROR, events)
             return
         if flags & PADDED:
-            payload = self._unpadded(PADDED, payload)
+            payload = self._strip_padding(PADDED, payload)
             size = len(payload)
         call.has_ended = bool(flags & END_STREAM)
         if not (size or call.has_ended):
-            self._spend(1)
+            self._charge_overhead(1)
         if call.status >= 0:
             return  # The call has failed, and only stays to send its last messages.
         call.held += size
-        self._held += size
-        if self._held > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
+        self._held_bytes += size
+        if self._held_bytes > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
             if call.request.is_grpc:
                 self._refuse(call, Status.RESOURCE_EXHAUSTED, self._overloaded, events)
             else:
@@ -756,9 +771,9 @@ class Http2Connection:
         ):
             events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Usual case: one message a frame.
         else:
-            self._messages(call, payload, events)
+            self._extract_messages(call, payload, events)
 
-    def _messages(self, call: Call, payload: bytes, events: list[Event]) -> None:
+    def _extract_messages(self, call: Call, payload: bytes, events: list[Event]) -> None:
         """Appends ``payload`` to the call's buffered data, and adds an event for each message that is now
         complete."""
         request = call.request
@@ -778,45 +793,47 @@ class Http2Connection:
         partial += payload
         if self._deferred and call in self._deferred:
             return
-        at, size = 0, len(partial)
-        while size - at >= PREFIX_BYTES:
-            length = int.from_bytes(partial[at + 1 : at + PREFIX_BYTES], "big")
-            form = partial[at]
-            if form and (form != 1 or request.encoding != GZIP):
-                self._refuse_form(call, form, events)
+        offset, size = 0, len(partial)
+        while size - offset >= PREFIX_BYTES:
+            length = int.from_bytes(partial[offset + 1 : offset + PREFIX_BYTES], "big")
+            compression_flag = partial[offset]
+            if compression_flag and (compression_flag != 1 or request.encoding != GZIP):
+                self._refuse_compression(call, compression_flag, events)
                 return
             if length > MESSAGE_BYTES_MAX:
-                self._refuse(call, Status.RESOURCE_EXHAUSTED, too_large(length, MESSAGE_BYTES_MAX), events)
+                self._refuse(
+                    call, Status.RESOURCE_EXHAUSTED, too_large_text(length, MESSAGE_BYTES_MAX), events
+                )
                 return
-            end = at + PREFIX_BYTES + length
+            end = offset + PREFIX_BYTES + length
             if end > size:
                 break
-            data = bytes(partial[at + PREFIX_BYTES : end])
-            message = self._inflate(call, data, events) if form else data
+            data = bytes(partial[offset + PREFIX_BYTES : end])
+            message = self._inflate(call, data, events) if compression_flag else data
             if message is None:
-                del partial[:at]
+                del partial[:offset]
                 return
             events.append((call, message, call.has_ended and end == size))
-            at = end
-        if at < size:
+            offset = end
+        if offset < size:
             if call.has_ended:
                 self._refuse(call, Status.INTERNAL, "the last message is cut off", events)
                 return
-            del partial[:at]
+            del partial[:offset]
             if len(partial) >= PREFIX_BYTES:
                 self._widen(call, PREFIX_BYTES + length - len(partial))
             return
         call.partial = None
         call.missing = 0
-        if call.has_ended and not at:
+        if call.has_ended and not offset:
             events.append((call, None, True))
 
-    def _refuse_form(self, call: Call, form: int, events: list[Event]) -> None:
+    def _refuse_compression(self, call: Call, compression_flag: int, events: list[Event]) -> None:
         """Fails a call whose message is neither uncompressed nor gzip, with the same error texts as
         grpc-go."""
         coding = call.request.encoding.decode("latin-1")
-        if form != 1:
-            code, text = Status.INTERNAL, f"grpc: received unexpected payload format {form}"
+        if compression_flag != 1:
+            code, text = Status.INTERNAL, f"grpc: received unexpected payload format {compression_flag}"
         elif coding in ("", "identity"):
             code, text = Status.INTERNAL, "grpc: compressed flag set with identity or empty encoding"
         else:
@@ -825,61 +842,63 @@ class Http2Connection:
             if not call.has_begun:
                 call.has_begun = True
                 block = self._encoder.begin((b"grpc-accept-encoding", b"identity,gzip"))
-                self._put(frame(HEADERS, END_HEADERS, call.stream, block))
+                self._put(encode_frame(HEADERS, END_HEADERS, call.stream, block))
         self._refuse(call, code, text, events)
 
     def _inflate(self, call: Call, data: bytes, events: list[Event]) -> bytes | None:
         """Inflates a message, and adds its size to the call's buffered bytes. Returns None if the call has
         failed, or must wait until the size limit is restored."""
-        bound, others = min(self.inflated_bytes_max, MESSAGE_BYTES_MAX), call.held - len(data)
+        bound, other_bytes = min(self.inflated_bytes_max, MESSAGE_BYTES_MAX), call.held - len(data)
         is_lowered = bound < MESSAGE_BYTES_MAX
-        room = max(HELD_BYTES_MAX - self._held + len(data), SMALL_BYTES - others)
-        room = min(room, INFLATED_MESSAGES * bound - self._inflated, bound - others if is_lowered else bound)
+        room = max(HELD_BYTES_MAX - self._held_bytes + len(data), SMALL_BYTES - other_bytes)
+        room = min(
+            room, INFLATED_MESSAGES * bound - self._inflated, bound - other_bytes if is_lowered else bound
+        )
         room = max(room, 0)
         try:
             message = inflate(data, room)
         except Damaged as error:
             wasted = min(room, RATIO_MAX * len(data))  # The damage may be at the very end.
             self._inflated += wasted
-            self._spend(1 + wasted // FRAME_BYTES_MAX)
+            self._charge_overhead(1 + wasted // FRAME_BYTES_MAX)
             self._refuse(call, Status.INTERNAL, f"grpc: failed to decompress the message: {error}", events)
             return None
         self._inflated += len(message)
         if len(message) <= room:
-            self._hold(call, len(message) - len(data))
+            self._add_held_bytes(call, len(message) - len(data))
             return message
         if is_lowered:
             self._deferred[call] = bound + 1
-            self._hold(call, bound + 1)
+            self._add_held_bytes(call, bound + 1)
             return None
-        self._spend(1 + room // FRAME_BYTES_MAX)
+        self._charge_overhead(1 + room // FRAME_BYTES_MAX)
         text = f"grpc: received message after decompression larger than max {MESSAGE_BYTES_MAX}"
         self._refuse(call, Status.RESOURCE_EXHAUSTED, text if room == bound else self._overloaded, events)
         return None
 
-    def _hold(self, call: Call, size: int) -> None:
+    def _add_held_bytes(self, call: Call, size: int) -> None:
         call.held += size
-        self._held += size
+        self._held_bytes += size
 
-    def taken(self, call: Call, message: bytes) -> None:
+    def mark_taken(self, call: Call, message: bytes) -> None:
         """Reports that the service has consumed a message of a call that is still open, so that its client
         may send more."""
-        self.consumed(call, len(message) + PREFIX_BYTES)
+        self.mark_consumed(call, len(message) + PREFIX_BYTES)
 
-    def consumed(self, call: Call, size: int) -> None:
+    def mark_consumed(self, call: Call, size: int) -> None:
         """Reports that the service has consumed ``size`` bytes of a call's data, and grants the client more
         window if that is due."""
         if call.is_over or not size:
             return
         call.held -= size
-        self._held -= size
+        self._held_bytes -= size
         awaited = call.missing if call.request.is_grpc else 0
         if call.large_bytes and call.held + awaited < STREAM_WINDOW_BYTES:
-            self._let_next(call)
+            self._release_large_share(call)
         room = STREAM_WINDOW_BYTES - call.credit - call.held
         if room >= STREAM_WINDOW_BYTES // 2 and not call.has_ended:
             call.credit += room
-            self._grant(call.stream, room)
+            self._send_window_update(call.stream, room)
         elif not call.request.is_grpc:
             self._widen_for_body(call)
 
@@ -898,26 +917,26 @@ class Http2Connection:
         call.missing = missing
         if missing <= call.credit or call.has_ended:
             return
-        if not call.large_bytes and self._large >= LARGE_BYTES_MAX:
+        if not call.large_bytes and self._large_bytes >= LARGE_BYTES_MAX:
             self._queued_large[call.stream] = call
             return
         share = max(call.large_bytes, call.held + missing)
-        self._large += share - call.large_bytes
+        self._large_bytes += share - call.large_bytes
         call.large_bytes = share
-        self._grant(call.stream, missing - call.credit)
+        self._send_window_update(call.stream, missing - call.credit)
         call.credit = missing
 
-    def _let_next(self, call: Call) -> None:
+    def _release_large_share(self, call: Call) -> None:
         """Releases the window that ``call`` was granted for a large message, and grants it to the calls that
         are waiting."""
-        self._large -= call.large_bytes
+        self._large_bytes -= call.large_bytes
         call.large_bytes = 0
-        while self._queued_large and self._large < LARGE_BYTES_MAX:
-            _, following = self._queued_large.popitem(last=False)
-            self._widen(following, following.missing)
+        while self._queued_large and self._large_bytes < LARGE_BYTES_MAX:
+            _, next_call = self._queued_large.popitem(last=False)
+            self._widen(next_call, next_call.missing)
 
-    def _grant(self, stream: int, more: int) -> None:
-        self._put(frame(WINDOW_UPDATE, 0, stream, more.to_bytes(4, "big")))
+    def _send_window_update(self, stream: int, increment: int) -> None:
+        self._put(encode_frame(WINDOW_UPDATE, 0, stream, increment.to_bytes(4, "big")))
 
     # --- Ends of calls ---
 
@@ -928,21 +947,21 @@ class Http2Connection:
 
     def _drop(self, call: Call, code: int, events: list[Event]) -> None:
         """Resets the stream of a call whose client has violated the protocol."""
-        self._spend(1)
+        self._charge_overhead(1)
         self._finish(call)
         self._reset(call.stream, code)
         events.append((call, None, False))
 
     def _reset(self, stream: int, code: int) -> None:
-        self._put(frame(RST_STREAM, 0, stream, code.to_bytes(4, "big")))
+        self._put(encode_frame(RST_STREAM, 0, stream, code.to_bytes(4, "big")))
 
     def _finish(self, call: Call) -> None:
         """Marks a call as over, and frees its buffers and its share of the connection's limits."""
         call.is_over = True
         del self._calls[call.stream]
-        self._held -= call.held
+        self._held_bytes -= call.held
         if call.unsent_bytes:
-            self._unsent -= call.unsent_bytes
+            self._unsent_bytes -= call.unsent_bytes
             call.unsent_bytes = 0
             call.unsent.clear()
             self._waiting.pop(call.stream, None)
@@ -952,7 +971,7 @@ class Http2Connection:
         if self._deferred:
             self._deferred.pop(call, None)
         if call.large_bytes:
-            self._let_next(call)
+            self._release_large_share(call)
 
     def cancel(self, call: Call) -> None:
         """Ends a call at once by resetting its stream, and drops its unsent data."""
@@ -960,13 +979,13 @@ class Http2Connection:
             self._finish(call)
             self._reset(call.stream, CANCEL)
 
-    def under_way(self) -> list[Call]:
+    def active_calls(self) -> list[Call]:
         """Returns the calls in progress."""
         return list(self._calls.values())
 
     def abandon(self) -> list[Call]:
         """Ends all calls because the connection is lost, and returns the calls that were in progress."""
-        calls = self.under_way()
+        calls = self.active_calls()
         for call in calls:
             self._finish(call)
         return calls
@@ -981,14 +1000,14 @@ class Http2Connection:
             return b""
         data = b"".join(self._out)
         self._out.clear()
-        self._ready = 0
+        self._ready_bytes = 0
         return data
 
     def answer(self, call: Call, message: bytes) -> None:
         """Sends the only response message of a call, and ends the call. Like the other sending methods, it
         does nothing if the call is over."""
         size = len(message) + PREFIX_BYTES
-        if size > SMALL_BYTES and self._unsent > UNSENT_BYTES_MAX and call.read is not None:
+        if size > SMALL_BYTES and self._unsent_bytes > UNSENT_BYTES_MAX and call.read is not None:
             self.postponed.append(call)
             return
         if (
@@ -998,16 +1017,16 @@ class Http2Connection:
             or not self._encoder.is_ready
             or size > FRAME_BYTES_MAX
             or size > self._window
-            or size > self._stream_window - call.used
-            or self._ready >= READY_BYTES
+            or size > self._stream_window - call.window_used
+            or self._ready_bytes >= READY_BYTES
         ):
             self.send(call, message)
             self.end(call)
             return
         self._finish(call)
         self._window -= size
-        self._ready += size
-        self._is_useful = True
+        self._ready_bytes += size
+        self._has_sent_since_ping = True
         stream = call.stream.to_bytes(4, "big")
         self._out.append(
             b"".join(
@@ -1050,7 +1069,11 @@ class Http2Connection:
         -1 if it is not known."""
         if not call.is_over:
             call.has_begun = True
-            self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.plain(status, kind, length)))
+            self._put(
+                encode_frame(
+                    HEADERS, END_HEADERS, call.stream, self._encoder.encode_plain(status, kind, length)
+                )
+            )
 
     def write(self, call: Call, parts: list[bytes]) -> None:
         """Queues more of the response body of a non-gRPC request. :meth:`end` completes the response."""
@@ -1060,29 +1083,31 @@ class Http2Connection:
     def leave(self, reason: str = "") -> None:
         """Sends a GOAWAY, which tells the client to make further calls elsewhere. Calls in progress
         continue."""
-        if self._last_taken < 0:
-            self._last_taken = self._last
-            self._put(frame(GOAWAY, 0, 0, struct.pack(">II", self._last, NO_ERROR) + reason.encode()))
+        if self._goaway_stream < 0:
+            self._goaway_stream = self._last_stream
+            self._put(
+                encode_frame(GOAWAY, 0, 0, struct.pack(">II", self._last_stream, NO_ERROR) + reason.encode())
+            )
 
     def _enqueue(self, call: Call, data: bytes) -> None:
         if call.is_over or call.status >= 0:
             return
         if not call.has_begun:
             call.has_begun = True
-            self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.begin()))
+            self._put(encode_frame(HEADERS, END_HEADERS, call.stream, self._encoder.begin()))
         if not data:
             return
         if not call.unsent_bytes:
             self._waiting[call.stream] = call
         call.unsent.append(data)
         call.unsent_bytes += len(data)
-        self._unsent += len(data)
+        self._unsent_bytes += len(data)
 
     def _send_waiting(self) -> None:
         """Lets calls take turns to send a frame, as far as the client's windows allow."""
-        while self._waiting and self._window > 0 and self._ready < READY_BYTES:
+        while self._waiting and self._window > 0 and self._ready_bytes < READY_BYTES:
             stream, call = self._waiting.popitem(last=False)
-            if self._stream_window - call.used <= 0:
+            if self._stream_window - call.window_used <= 0:
                 self._stuck[stream] = call
                 continue
             self._send_part(call)
@@ -1091,13 +1116,13 @@ class Http2Connection:
                 continue
             if call.status >= 0:
                 self._close(call)
-            if call.drained is not None:
-                call.drained()
+            if call.on_drained is not None:
+                call.on_drained()
 
     def _send_part(self, call: Call) -> None:
         part = call.unsent[0]
         rest = len(part) - call.offset
-        size = min(rest, FRAME_BYTES_MAX, self._window, self._stream_window - call.used)
+        size = min(rest, FRAME_BYTES_MAX, self._window, self._stream_window - call.window_used)
         if size < rest or call.offset:
             part = part[call.offset : call.offset + size]
         if size == rest:
@@ -1106,30 +1131,30 @@ class Http2Connection:
         else:
             call.offset += size
         call.unsent_bytes -= size
-        call.used += size
-        self._unsent -= size
+        call.window_used += size
+        self._unsent_bytes -= size
         self._window -= size
-        self._is_useful = True
-        self._put(frame(DATA, 0, call.stream, part))
+        self._has_sent_since_ping = True
+        self._put(encode_frame(DATA, 0, call.stream, part))
 
     def _close(self, call: Call) -> None:
         """Ends a call for which everything was sent."""
         stream = call.stream
         self._finish(call)
-        self._is_useful = True
+        self._has_sent_since_ping = True
         if not call.request.is_grpc and not call.status:
-            self._put(frame(DATA, END_STREAM, stream, b""))
+            self._put(encode_frame(DATA, END_STREAM, stream, b""))
         else:
             begin = b"" if call.has_begun else self._encoder.begin()
             block = begin + self._encoder.end(call.status, call.failure)
             if call.trailers is not None:
                 for name, value in call.trailers:
-                    field = literal(name, value)
+                    field = encode_literal(name, value)
                     if len(block) + len(field) <= FRAME_BYTES_MAX:  # A larger frame would end the connection.
                         block += field
-            self._put(frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
+            self._put(encode_frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
         if not call.has_ended:
             self._reset(stream, NO_ERROR)  # The client need not send the rest.
             # The client's last frame may still be in flight. That is not abuse, however many calls end like
             # this, so allow one more overhead frame.
-            self._chores = min(self._chores + 1, CHORES_MAX)
+            self._overhead_budget = min(self._overhead_budget + 1, OVERHEAD_FRAMES_MAX)

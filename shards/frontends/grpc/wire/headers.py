@@ -83,12 +83,12 @@ _STATIC_TEXTS: Final = (
 )
 
 
-def _field(text: str) -> Field:
+def _parse_field(text: str) -> Field:
     name, _, value = text.partition("=")
     return name.encode(), value.encode()
 
 
-STATIC: Final[list[Field]] = [_field(text) for text in ("", *_STATIC_TEXTS)]
+STATIC: Final[list[Field]] = [_parse_field(text) for text in ("", *_STATIC_TEXTS)]
 """HPACK's static table: the fields that any header block can refer to by index, starting at 1."""
 
 
@@ -134,19 +134,19 @@ lengths and this order determine it."""
 _CODE_BITS_MAX: Final = 30
 
 
-def _ranges() -> list[tuple[int, int, int, bytes]]:
+def _build_code_ranges() -> list[tuple[int, int, int, bytes]]:
     """Returns, for each Huffman code length, the tuple (end of its range of codes, length, first code,
     symbols). Ends and codes are left-aligned in 30 bits."""
-    found, code = [], 0
+    ranges, code = [], 0
     for length, symbols in _SYMBOLS.items():
         shift = _CODE_BITS_MAX - length
         end = code + (len(symbols) << shift)
-        found.append((end, length, code, symbols))
+        ranges.append((end, length, code, symbols))
         code = end
-    return found
+    return ranges
 
 
-_RANGES: Final[list[tuple[int, int, int, bytes]]] = _ranges()
+_RANGES: Final[list[tuple[int, int, int, bytes]]] = _build_code_ranges()
 _CODES_END: Final[int] = _RANGES[-1][0]
 """The end of the range of valid codes. Only the end-of-string code, which is 30 one bits, reaches it; that
 code must not occur in a string."""
@@ -155,29 +155,29 @@ code must not occur in a string."""
 def decode_huffman(data: bytes) -> bytes:
     """Decodes a Huffman-coded string. Raises :class:`BadHeaders`."""
     out = bytearray()
-    waiting = bits = at = 0
+    bit_buffer = bits = offset = 0
     end = len(data)
     while True:
-        while bits < _CODE_BITS_MAX and at < end:
-            waiting = waiting << 8 | data[at]
+        while bits < _CODE_BITS_MAX and offset < end:
+            bit_buffer = bit_buffer << 8 | data[offset]
             bits += 8
-            at += 1
+            offset += 1
         if bits >= _CODE_BITS_MAX:
-            first = waiting >> bits - _CODE_BITS_MAX
+            next_bits = bit_buffer >> bits - _CODE_BITS_MAX
         else:  # Pad with one bits, as the encoder pads the last byte.
             missing = _CODE_BITS_MAX - bits
-            first = (waiting << missing) | (1 << missing) - 1
-        if first >= _CODES_END:
+            next_bits = (bit_buffer << missing) | (1 << missing) - 1
+        if next_bits >= _CODES_END:
             if bits > 7:
                 raise BadHeaders("a text has the mark of its end in it")
             return bytes(out)
         for code_end, length, code, symbols in _RANGES:
-            if first < code_end:
+            if next_bits < code_end:
                 if length > bits:
                     raise BadHeaders("a text ends within a character")
-                out.append(symbols[first - code >> _CODE_BITS_MAX - length])
+                out.append(symbols[next_bits - code >> _CODE_BITS_MAX - length])
                 bits -= length
-                waiting &= (1 << bits) - 1
+                bit_buffer &= (1 << bits) - 1
                 break
 
 
@@ -200,18 +200,18 @@ class Decoder:
 
     def decode(self, block: bytes) -> list[Field]:
         """Decodes a header block into (name, value) pairs. Raises :class:`BadHeaders`."""
-        found: list[Field] = []
-        at, end, size = 0, len(block), 0
-        while at < end:
-            first = block[at]
+        fields: list[Field] = []
+        offset, end, size = 0, len(block), 0
+        while offset < end:
+            first = block[offset]
             if first >= 0x80:
-                index, at = _number(block, at, 0x7F)
+                index, offset = _read_integer(block, offset, 0x7F)
                 field = self._entry(index)
             elif first >= 0x40:
-                field, at = self._literal(block, at, 0x3F)
+                field, offset = self._read_literal(block, offset, 0x3F)
                 self._add(field)
             elif first >= 0x20:
-                limit, at = _number(block, at, 0x1F)
+                limit, offset = _read_integer(block, offset, 0x1F)
                 if limit > TABLE_BYTES or size:
                     raise BadHeaders("the size of the table may not change like this")
                 self.changes += 1
@@ -219,13 +219,13 @@ class Decoder:
                 self._make_room(0)
                 continue
             else:
-                field, at = self._literal(block, at, 0x0F)
+                field, offset = self._read_literal(block, offset, 0x0F)
             size += len(field[0]) + len(field[1]) + ENTRY_BYTES
             if size <= LIST_BYTES_MAX:
-                found.append(field)
+                fields.append(field)
         if size > LIST_BYTES_MAX:
             raise TooManyHeaders(f"a request has more than {LIST_BYTES_MAX} bytes of headers")
-        return found
+        return fields
 
     def _entry(self, index: int) -> Field:
         if 0 < index < len(STATIC):
@@ -235,14 +235,14 @@ class Decoder:
             raise BadHeaders(f"there is no header number {index}")
         return self._entries[-back]
 
-    def _literal(self, block: bytes, at: int, mask: int) -> tuple[Field, int]:
-        index, at = _number(block, at, mask)
+    def _read_literal(self, block: bytes, offset: int, mask: int) -> tuple[Field, int]:
+        index, offset = _read_integer(block, offset, mask)
         if index:
             name = self._entry(index)[0]
         else:
-            name, at = _text(block, at)
-        value, at = _text(block, at)
-        return (name, value), at
+            name, offset = _read_string(block, offset)
+        value, offset = _read_string(block, offset)
+        return (name, value), offset
 
     def _add(self, field: Field) -> None:
         size = len(field[0]) + len(field[1]) + ENTRY_BYTES
@@ -263,46 +263,48 @@ class Decoder:
             del self._entries[:removed]
 
 
-def _number(block: bytes, at: int, mask: int) -> tuple[int, int]:
-    """Reads an HPACK integer that starts in the ``mask`` bits of the byte at ``at``. Returns it and the
+def _read_integer(block: bytes, offset: int, mask: int) -> tuple[int, int]:
+    """Reads an HPACK integer that starts in the ``mask`` bits of the byte at ``offset``. Returns it and the
     offset just after it."""
-    if at >= len(block):
-        raise BadHeaders(_CUT)
-    number = block[at] & mask
-    at += 1
+    if offset >= len(block):
+        raise BadHeaders(_TRUNCATED_TEXT)
+    number = block[offset] & mask
+    offset += 1
     if number < mask:
-        return number, at
+        return number, offset
     shift = 0
-    while at < len(block) and shift < _NUMBER_BITS_MAX:
-        byte = block[at]
-        at += 1
+    while offset < len(block) and shift < _NUMBER_BITS_MAX:
+        byte = block[offset]
+        offset += 1
         number += (byte & 0x7F) << shift
         if byte < 0x80:
-            return number, at
+            return number, offset
         shift += 7
-    raise BadHeaders(_CUT if shift < _NUMBER_BITS_MAX else "a number is too large")
+    raise BadHeaders(_TRUNCATED_TEXT if shift < _NUMBER_BITS_MAX else "a number is too large")
 
 
-def _text(block: bytes, at: int) -> tuple[bytes, int]:
-    is_coded = at < len(block) and block[at] >= 0x80
-    length, at = _number(block, at, 0x7F)
-    end = at + length
+def _read_string(block: bytes, offset: int) -> tuple[bytes, int]:
+    is_huffman = offset < len(block) and block[offset] >= 0x80
+    length, offset = _read_integer(block, offset, 0x7F)
+    end = offset + length
     if end > len(block):
-        raise BadHeaders(_CUT)
-    text = block[at:end]
-    return decode_huffman(text) if is_coded else text, end
+        raise BadHeaders(_TRUNCATED_TEXT)
+    text = block[offset:end]
+    return decode_huffman(text) if is_huffman else text, end
 
 
-_CUT: Final = "a header block ends early"
+_TRUNCATED_TEXT: Final = "a header block ends early"
 
 
 # --- Encoding -----------------------------------------------------------------------------------------------
 
 
-def literal(name: bytes, value: bytes, first: int = 0) -> bytes:
-    """Encodes a header field as an HPACK literal. With the default ``first``, the field is not added to the
-    dynamic table."""
-    return b"".join((bytes((first,)), _length(len(name)), name, _length(len(value)), value))
+def encode_literal(name: bytes, value: bytes, first_byte: int = 0) -> bytes:
+    """Encodes a header field as an HPACK literal. With the default ``first_byte``, the field is not added to
+    the dynamic table."""
+    return b"".join(
+        (bytes((first_byte,)), _encode_length(len(name)), name, _encode_length(len(value)), value)
+    )
 
 
 def reply_fields(status: int, kind: bytes) -> list[Field]:
@@ -316,7 +318,7 @@ def reply_fields(status: int, kind: bytes) -> list[Field]:
     return fields
 
 
-def _length(length: int) -> bytes:
+def _encode_length(length: int) -> bytes:
     if length < 0x7F:
         return bytes((length,))
     length -= 0x7F
@@ -331,11 +333,11 @@ def _length(length: int) -> bytes:
 _STATUS_OK: Final = b"\x88"
 _TYPE: Final = b"content-type", b"application/grpc"
 _SUCCESS: Final = b"grpc-status", b"0"
-_ADDED: Final = 0x40
+_ADD_TO_TABLE: Final = 0x40
 """The first byte of a literal field that is added to the dynamic table."""
-_NEWEST: Final = b"\xbe"
+_NEWEST_ENTRY: Final = b"\xbe"
 """The one-byte reference to the newest entry of the dynamic table."""
-_SECOND: Final = b"\xbf"
+_SECOND_NEWEST_ENTRY: Final = b"\xbf"
 
 
 class Encoder:
@@ -345,11 +347,11 @@ class Encoder:
     client's dynamic table. From then on they take a byte each.
     """
 
-    __slots__ = ("_known", "_prefix", "_uses_table", "is_ready")
+    __slots__ = ("_fields_in_table", "_prefix", "_uses_table", "is_ready")
 
     def __init__(self) -> None:
         self._uses_table = True
-        self._known = 0
+        self._fields_in_table = 0
         """How many of the fields ``content-type`` and ``grpc-status`` are in the client's dynamic table."""
         self._prefix = b""
         """The bytes with which the next block has to begin."""
@@ -364,45 +366,45 @@ class Encoder:
             self._uses_table = self.is_ready = False
             self._prefix = b"\x20"
 
-    def begin(self, *more: Field) -> bytes:
+    def begin(self, *extra_fields: Field) -> bytes:
         """Encodes the headers that precede a response's first message."""
         prefix, self._prefix = self._prefix, b""
-        rest = b"".join([literal(name, value) for name, value in more])
+        rest = b"".join([encode_literal(name, value) for name, value in extra_fields])
         if not self._uses_table:
-            return prefix + _STATUS_OK + literal(*_TYPE) + rest
-        if self._known:
-            return _STATUS_OK + (_NEWEST if self._known == 1 else _SECOND) + rest
-        self._known = 1
-        return _STATUS_OK + literal(*_TYPE, _ADDED) + rest
+            return prefix + _STATUS_OK + encode_literal(*_TYPE) + rest
+        if self._fields_in_table:
+            return _STATUS_OK + (_NEWEST_ENTRY if self._fields_in_table == 1 else _SECOND_NEWEST_ENTRY) + rest
+        self._fields_in_table = 1
+        return _STATUS_OK + encode_literal(*_TYPE, _ADD_TO_TABLE) + rest
 
     def end(self, code: int, text: str) -> bytes:
         """Encodes the trailers with the call's status. They always follow a block from :meth:`begin`."""
         prefix, self._prefix = self._prefix, b""  # The table may have shrunk since that block.
         if code:
-            message = literal(b"grpc-message", encode_text(text[:TEXT_MAX])) if text else b""
-            return prefix + literal(b"grpc-status", str(code).encode()) + message
+            message = encode_literal(b"grpc-message", encode_text(text[:TEXT_MAX])) if text else b""
+            return prefix + encode_literal(b"grpc-status", str(code).encode()) + message
         if not self._uses_table:
-            return prefix + literal(*_SUCCESS)
-        if self._known == 1:
-            self._known = 2
+            return prefix + encode_literal(*_SUCCESS)
+        if self._fields_in_table == 1:
+            self._fields_in_table = 2
             self.is_ready = True
-            return literal(*_SUCCESS, _ADDED)
+            return encode_literal(*_SUCCESS, _ADD_TO_TABLE)
         return SUCCESS
 
-    def plain(self, status: int, kind: bytes, length: int) -> bytes:
+    def encode_plain(self, status: int, kind: bytes, length: int) -> bytes:
         """Encodes the headers of a non-gRPC response. ``kind`` is the content type, and ``length`` is -1 if
         it is not known."""
         prefix, self._prefix = self._prefix, b""
         fields = [(b":status", b"%d" % status), *reply_fields(status, kind)]
         if length >= 0:
             fields.append((b"content-length", b"%d" % length))
-        return prefix + b"".join([literal(name, value) for name, value in fields])
+        return prefix + b"".join([encode_literal(name, value) for name, value in fields])
 
 
-BEGIN: Final = _STATUS_OK + _SECOND
+BEGIN: Final = _STATUS_OK + _SECOND_NEWEST_ENTRY
 """The encoded response headers, valid once ``content-type`` and ``grpc-status`` are in the client's dynamic
 table."""
-SUCCESS: Final = _NEWEST
+SUCCESS: Final = _NEWEST_ENTRY
 """The encoded trailers of a successful call, valid once ``grpc-status`` is in the client's dynamic table."""
 
 

@@ -6,16 +6,16 @@ import math
 import re
 from typing import Final
 
-from quorate.router.tokens import token_in
+from quorate.router.tokens import token_from_header
 from quorate.shards.frontends.grpc.wire.headers import Field
 
-_PSEUDO: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b":authority": 8}
-_NEEDED: Final = 7
-_OF_CONNECTIONS: Final = frozenset(
+_PSEUDO_HEADER_BITS: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b":authority": 8}
+_REQUIRED_BITS: Final = 7
+_CONNECTION_HEADERS: Final = frozenset(
     {b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade"}
 )
 """Headers of HTTP/1, which HTTP/2 forbids."""
-_BREAKS: Final = re.compile(rb"[\r\n\0]")
+_FORBIDDEN_CHARS: Final = re.compile(rb"[\r\n\0]")
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
 _GRPC: Final = b"application/grpc"
@@ -45,18 +45,20 @@ class Request:
     def __init__(self, headers: list[Field]) -> None:
         """Parses and validates ``headers``. Raises :class:`Malformed`."""
         self.headers: Final = headers
-        self.method: Final = _check(headers)
+        self.method: Final = _validate_headers(headers)
         self.path: Final = self.get(b":path")
-        kind = self.get(b"content-type")
+        content_type = self.get(b"content-type")
         self.is_grpc: Final = (
-            self.method == b"POST" and kind.startswith(_GRPC) and kind[len(_GRPC) :][:1] in (b"", b"+", b";")
+            self.method == b"POST"
+            and content_type.startswith(_GRPC)
+            and content_type[len(_GRPC) :][:1] in (b"", b"+", b";")
         )
         """Whether this is a call of gRPC. Other requests are plain HTTP."""
         metadata = read_metadata(headers, b"" if self.is_grpc else PLAIN_PREFIX)
         self.token: Final = metadata[0]
         self.needs_leader: Final = metadata[1]
         self.encoding: Final = self.get(b"grpc-encoding")
-        self.timeout_s: Final = _timeout(self.get(b"grpc-timeout"))
+        self.timeout_s: Final = _parse_timeout(self.get(b"grpc-timeout"))
         """How long the client waits for the answer; infinite if it does not say."""
         length = self.get(b"content-length")
         if length and not length.isdigit():
@@ -66,8 +68,8 @@ class Request:
 
     def get(self, name: bytes) -> bytes:
         """The value of a header; empty if it is missing."""
-        for other, value in self.headers:
-            if other == name:
+        for field_name, value in self.headers:
+            if field_name == name:
                 return value
         return b""
 
@@ -88,35 +90,35 @@ def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
                 authorization = authorization or value
             elif key == b"hasleader":
                 needs_leader = value == b"true"
-    return token_in(token or authorization), needs_leader
+    return token_from_header(token or authorization), needs_leader
 
 
-def _check(headers: list[Field]) -> bytes:
+def _validate_headers(headers: list[Field]) -> bytes:
     """Validates a request's headers by the rules of HTTP/2, and returns its method. Raises
     :class:`Malformed`."""
-    seen, method, is_over = 0, b"", False
+    seen, method, has_regular_header = 0, b"", False
     for name, value in headers:
-        if _BREAKS.search(name) or _BREAKS.search(value):
+        if _FORBIDDEN_CHARS.search(name) or _FORBIDDEN_CHARS.search(value):
             raise Malformed(f"the header {name!r} has CR, LF or NUL in it")
         if name[:1] != b":":
-            is_over = True
-            if not name or name in _OF_CONNECTIONS or name != name.lower():
+            has_regular_header = True
+            if not name or name in _CONNECTION_HEADERS or name != name.lower():
                 raise Malformed(f"a request cannot have the header {name!r}")
             if name == b"te" and value != b"trailers":
                 raise Malformed("the header 'te' can only be 'trailers'")
             continue
-        bit = _PSEUDO.get(name, 0)
-        if is_over or not bit or seen & bit or not value:
+        bit = _PSEUDO_HEADER_BITS.get(name, 0)
+        if has_regular_header or not bit or seen & bit or not value:
             raise Malformed(f"the header {name!r} is wrong here")
         seen |= bit
         if bit == 1:
             method = value
-    if seen & _NEEDED != _NEEDED:
+    if seen & _REQUIRED_BITS != _REQUIRED_BITS:
         raise Malformed("a request needs a method, a scheme and a path")
     return method
 
 
-def _timeout(text: bytes) -> float:
+def _parse_timeout(text: bytes) -> float:
     if not text:
         return math.inf
     digits, unit = text[:-1], text[-1:]

@@ -18,16 +18,21 @@ from quorate.router.wire.status import Node
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.health.wording import Reason
 from quorate.shards.frontends.gate.gate import LOCAL_CALLER
-from quorate.shards.frontends.monitoring.dashboard.overview import Overview, Sections, changes, whole
+from quorate.shards.frontends.monitoring.dashboard.overview import (
+    Overview,
+    Sections,
+    as_full_update,
+    diff_sections,
+)
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.measured import MeasuredNode
 from quorate.shards.frontends.monitoring.observer import Observer
 
 INTERVAL_S: Final = 1.0
-GROUPS_A_SECOND: Final = 1000
+GROUPS_PER_INTERVAL: Final = 1000
 """The polling interval grows by ``INTERVAL_S`` for each this many groups, since every poll takes CPU time
 from the nodes' own work."""
-ANSWER_S: Final = 0.8
+ANSWER_TIMEOUT_S: Final = 0.8
 """The seconds that a poll waits for the nodes' answers, with the default timing."""
 ANSWER_S_MAX: Final = 4.0
 VIEWERS_MAX: Final = 24
@@ -41,25 +46,25 @@ class Viewer:
 
     def __init__(self) -> None:
         self._pending: Sections | None = None
-        self._news = trio.Event()
+        self._updated = trio.Event()
         self._needs_all = True
 
-    def publish(self, overview: Sections, news: Sections) -> None:
-        """Offers the page the result of a new poll: ``overview`` is the complete state, and ``news`` has only
-        its changes."""
+    def publish(self, overview: Sections, changed_sections: Sections) -> None:
+        """Offers the page the result of a new poll: ``overview`` is the complete state, and
+        ``changed_sections`` has only its changes."""
         self._needs_all = self._needs_all or self._pending is not None
-        self._pending = whole(overview) if self._needs_all else news
-        self._news.set()
+        self._pending = as_full_update(overview) if self._needs_all else changed_sections
+        self._updated.set()
 
     async def next(self) -> Sections:
         """Waits for the next update of the page, and returns it."""
-        await self._news.wait()
-        self._news = trio.Event()
-        found, self._pending, self._needs_all = self._pending or {}, None, False
-        return found
+        await self._updated.wait()
+        self._updated = trio.Event()
+        update, self._pending, self._needs_all = self._pending or {}, None, False
+        return update
 
 
-class Console:
+class ClusterPoller:
     """Polls all nodes for the dashboard. It asks them through the node that it runs on, so it needs no
     network connection of its own."""
 
@@ -74,7 +79,7 @@ class Console:
         self._wanted = trio.Event()
         """Set when a viewer or a request needs the poller to run."""
         self._observer: Final = Observer(self.ids)
-        self._looked_s = -math.inf
+        self._last_poll_s = -math.inf
         self._client: Client | None = None
         self._opened: trio.Event = trio.Event()
 
@@ -83,10 +88,10 @@ class Console:
         request."""
         await self._wanted.wait()
         try:
-            async with self.acting(LOCAL_CALLER) as client:
+            async with self.connect_as(LOCAL_CALLER) as client:
                 self._client = client
                 self._opened.set()
-                await self._watch(client)
+                await self._poll_while_viewed(client)
         finally:
             self._client, self._opened = None, trio.Event()
 
@@ -104,7 +109,7 @@ class Console:
         return len(self._viewers) >= VIEWERS_MAX
 
     @contextmanager
-    def viewing(self) -> Iterator[Viewer]:
+    def open_viewer(self) -> Iterator[Viewer]:
         """Yields a viewer that receives updates. The cluster is polled for as long as the block runs."""
         viewer = Viewer()
         self._viewers.add(viewer)
@@ -117,14 +122,14 @@ class Console:
     async def health(self) -> Sequence[Reason]:
         """Returns the health problems that ``quorate status`` would report. Returns none if the nodes cannot
         be polled in time."""
-        if trio.current_time() >= self._looked_s + FRESH_S:
-            with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.viewing() as viewer:
+        if trio.current_time() >= self._last_poll_s + FRESH_S:
+            with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.open_viewer() as viewer:
                 await viewer.next()
             if limit.cancelled_caught:
                 return ()
         return self._overview.health
 
-    def acting(self, caller: Caller) -> AbstractAsyncContextManager[Client]:
+    def connect_as(self, caller: Caller) -> AbstractAsyncContextManager[Client]:
         """Returns a context manager that opens a client with the rights of ``caller``. Its actions appear in
         the audit log under the caller's name."""
         return attach([self._address], partial(self._dial, caller), name=f"dashboard of {self._node.name}")
@@ -135,23 +140,23 @@ class Console:
             raise ConnectionRefusedError("the dashboard asks other nodes through this one")
         return self._connect(caller)
 
-    async def _watch(self, client: Client) -> None:
+    async def _poll_while_viewed(self, client: Client) -> None:
         while True:
             if not self._viewers:
                 self._wanted = trio.Event()
                 await self._wanted.wait()
                 continue
             began_s = trio.current_time()
-            before = self._overview.sections
-            now = await self._look(client)
-            self._looked_s = trio.current_time()
-            news = changes(before, now)
+            previous = self._overview.sections
+            current = await self._poll(client)
+            self._last_poll_s = trio.current_time()
+            changed_sections = diff_sections(previous, current)
             for viewer in self._viewers:
-                viewer.publish(now, news)
-            groups = len(now["groups"])
-            await trio.sleep_until(began_s + INTERVAL_S * max(1, math.ceil(groups / GROUPS_A_SECOND)))
+                viewer.publish(current, changed_sections)
+            groups = len(current["groups"])
+            await trio.sleep_until(began_s + INTERVAL_S * max(1, math.ceil(groups / GROUPS_PER_INTERVAL)))
 
-    async def _look(self, client: Client) -> Sections:
+    async def _poll(self, client: Client) -> Sections:
         """Polls all connected nodes once, and returns the updated sections of the overview."""
         engine = self._node.engine
         shard_map = engine.shard_map
@@ -168,7 +173,7 @@ class Console:
             for info in infos
         ]
         connected = [node["node"] for node in nodes if node["connected"]]
-        limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)
+        limit_s = min(ANSWER_TIMEOUT_S * engine.timing.timeout_scale, ANSWER_S_MAX)
         observed = await self._observer.look(client, connected, limit_s)
         # A node may have gone while the others answered.
         connected = [node for node in connected if node == engine.node or node in peers]

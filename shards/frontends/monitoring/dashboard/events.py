@@ -9,10 +9,10 @@ from typing import Any, Final
 from quorate.shards.replica.system.drains import MANUAL, SLOW
 
 FEED_MAX: Final = 300
-TOGETHER_S: Final = 3.0
+MERGE_WINDOW_S: Final = 3.0
 """If several nodes report losing or connecting to the same peer within this many seconds, the feed shows one
 event."""
-_OF_CLUSTER: Final = frozenset(
+_CLUSTER_EVENT_KINDS: Final = frozenset(
     (
         "joined",
         "state",
@@ -33,7 +33,7 @@ _OF_CLUSTER: Final = frozenset(
     )
 )
 """The kinds of events that every node records. The feed shows only the local node's copy of each."""
-_ABOUT_PEERS: Final = frozenset(("connected", "disconnected"))
+_PEER_EVENT_KINDS: Final = frozenset(("connected", "disconnected"))
 _STATES: Final = {
     "active": "is an active member",
     "spare": "is a spare",
@@ -47,14 +47,14 @@ _DRAINS: Final = {
 }
 
 
-class Feed:
+class EventFeed:
     """The latest events of the cluster."""
 
     def __init__(self) -> None:
         self.shown: Final[dict[int, dict[str, Any]]] = {}
         """The events to show, by serial number. Each has its Unix time, the node that reported it, its
         severity (``weight``: ``info``, ``good`` or ``warning``) and its text."""
-        self._next = 0
+        self._last_number = 0
         self._peers: Final[dict[tuple[str, str], tuple[int, float, list[str]]]] = {}
         """For each (event kind, peer): the serial number and time of the last such event, and the nodes that
         reported it."""
@@ -78,40 +78,40 @@ class Feed:
                 self._names[event["peer"]] = event["node"]
         for event in events:
             kind, at_s = event["kind"], now_s - event["ms_ago"] / 1000
-            if kind in _ABOUT_PEERS:
+            if kind in _PEER_EVENT_KINDS:
                 peer = event["peer"]
-                self._add_about_peer(at_s, node, kind, self._names.get(peer, f"node {peer}"))
-            elif is_own or kind not in _OF_CLUSTER:
-                teller = "" if kind in _OF_CLUSTER else node
-                self._show(at_s, teller, *words(kind, event))
+                self._add_peer_event(at_s, node, kind, self._names.get(peer, f"node {peer}"))
+            elif is_own or kind not in _CLUSTER_EVENT_KINDS:
+                reporter = "" if kind in _CLUSTER_EVENT_KINDS else node
+                self._show(at_s, reporter, *describe_event(kind, event))
         while len(self.shown) > FEED_MAX:
             del self.shown[min(self.shown, key=lambda number: self.shown[number]["at"])]
 
-    def _add_about_peer(self, at_s: float, node: str, kind: str, peer: str) -> None:
-        number, last_s, tellers = self._peers.get((kind, peer), (0, 0.0, []))
+    def _add_peer_event(self, at_s: float, node: str, kind: str, peer: str) -> None:
+        number, last_s, reporters = self._peers.get((kind, peer), (0, 0.0, []))
         weight, verb = ("good", "connected to") if kind == "connected" else ("warning", "lost")
-        if number in self.shown and abs(at_s - last_s) <= TOGETHER_S:
-            if node not in tellers:
-                tellers.append(node)
+        if number in self.shown and abs(at_s - last_s) <= MERGE_WINDOW_S:
+            if node not in reporters:
+                reporters.append(node)
             shown = self.shown[number]
-            text = f"{', '.join(sorted(tellers))} {verb} {peer}"
+            text = f"{', '.join(sorted(reporters))} {verb} {peer}"
             self.shown[number] = {**shown, "node": "", "text": text}
             return
         number = self._show(at_s, "", weight, f"{node} {verb} {peer}")
         self._peers[kind, peer] = number, at_s, [node]
 
     def _show(self, at_s: float, node: str, weight: str, text: str) -> int:
-        self._next += 1
-        self.shown[self._next] = {"at": round(at_s, 3), "node": node, "weight": weight, "text": text}
-        return self._next
+        self._last_number += 1
+        self.shown[self._last_number] = {"at": round(at_s, 3), "node": node, "weight": weight, "text": text}
+        return self._last_number
 
 
-def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
+def describe_event(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
     """Returns an event's severity (``info``, ``good`` or ``warning``) and its text."""
     if kind == "started":
         return "info", "started"
     if kind == "leads":
-        return "info", f"became the leader of {_groups(event)}"
+        return "info", f"became the leader of {_format_groups(event)}"
     if kind == "joined":
         return "good", f"{event['node']} joined the cluster"
     if kind == "removed":
@@ -121,12 +121,12 @@ def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
         return weight, f"{event['node']} {_STATES.get(event['state'], event['state'])}"
     if kind in ("move", "moved"):
         verb = "began to move" if kind == "move" else "moved"
-        way = f"from group {event['source']} to group {event['target']}"
+        direction = f"from group {event['source']} to group {event['target']}"
         if event.get("abandoned"):
-            return "info", f"{_slots(event['slots'])} did not move {way}: the move was abandoned"
-        return "info", f"{_slots(event['slots'])} {verb} {way}"
+            return "info", f"{_format_slots(event['slots'])} did not move {direction}: the move was abandoned"
+        return "info", f"{_format_slots(event['slots'])} {verb} {direction}"
     if kind in ("groups added", "groups removed"):
-        return "info", f"{_groups(event)} {'added' if kind == 'groups added' else 'removed'}"
+        return "info", f"{_format_groups(event)} {'added' if kind == 'groups added' else 'removed'}"
     if kind == "level":
         return "info", f"the cluster now uses the features of level {event['level']}"
     if kind == "disk full":
@@ -135,10 +135,10 @@ def words(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
         return "good", "takes new data again: its disk has space"
     if kind in ("paused", "resumed"):
         return ("warning" if kind == "paused" else "info"), f"the balancer was {kind}"
-    return _about_chore(kind, event)
+    return _describe_maintenance(kind, event)
 
 
-def _about_chore(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
+def _describe_maintenance(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
     if kind == "drain":
         weight, text = _DRAINS[event["why"]]
         return weight, f"{event['node']} {text}"
@@ -153,18 +153,18 @@ def _about_chore(kind: str, event: Mapping[str, Any]) -> tuple[str, str]:
     if kind == "slots even":
         return "good", "the slots are now shared evenly among the groups"
     if kind == "gets":
-        return "info", f"{event['node']} began to get a replica of {_groups(event)}"
+        return "info", f"{event['node']} began to get a replica of {_format_groups(event)}"
     if kind == "dropped":
-        return "info", f"{event['node']} no longer has a replica of {_groups(event)}"
+        return "info", f"{event['node']} no longer has a replica of {_format_groups(event)}"
     return "info", kind  # An event kind from a newer release.
 
 
-def _slots(count: int) -> str:
+def _format_slots(count: int) -> str:
     return "1 slot" if count == 1 else f"{count:,} slots"
 
 
-def _groups(event: Mapping[str, Any]) -> str:
-    groups, more = event["groups"], event["count"] - len(event["groups"])
+def _format_groups(event: Mapping[str, Any]) -> str:
+    groups, omitted = event["groups"], event["count"] - len(event["groups"])
     if event["count"] == 1:
         return f"group {groups[0]}"
-    return f"{event['count']} groups: {', '.join(map(str, groups))}{' …' if more else ''}"
+    return f"{event['count']} groups: {', '.join(map(str, groups))}{' …' if omitted else ''}"

@@ -10,7 +10,7 @@ from typing import Any, Final
 from quorate.shards.replica.telemetry.counts import BOUNDS_US
 
 SECONDS_KEPT: Final = 300
-LATE_S: Final = 3
+DISPLAY_DELAY_S: Final = 3
 """A second's statistics are shown only after this many seconds, by when all nodes have reported them."""
 _BUCKETS: Final = len(BOUNDS_US) + 1
 
@@ -23,7 +23,7 @@ class _Second:
         self.refused = 0.0
 
 
-class Load:
+class ClusterLoad:
     """Sums the per-second call statistics that the nodes report."""
 
     def __init__(self) -> None:
@@ -35,11 +35,11 @@ class Load:
         end = now_s
         for _, span_ms, calls, refused in reversed(seconds):
             begin = end - span_ms / 1000
-            if begin < now_s - SECONDS_KEPT - LATE_S:
+            if begin < now_s - SECONDS_KEPT - DISPLAY_DELAY_S:
                 break
             self._spread(begin, end, calls, refused)
             end = begin
-        for second in [second for second in self._seconds if second < now_s - SECONDS_KEPT - LATE_S]:
+        for second in [second for second in self._seconds if second < now_s - SECONDS_KEPT - DISPLAY_DELAY_S]:
             del self._seconds[second]
 
     def _spread(self, begin: float, end: float, calls: Sequence[int], refused: int) -> None:
@@ -47,24 +47,24 @@ class Load:
         start at a different time."""
         for second in range(math.floor(begin), math.ceil(end)):
             share = (min(end, second + 1) - max(begin, second)) / (end - begin)
-            one = self._seconds.setdefault(second, _Second())
-            for at, count in enumerate(calls):
+            totals = self._seconds.setdefault(second, _Second())
+            for bucket, count in enumerate(calls):
                 if count:
-                    one.calls[at] += count * share
-            one.refused += refused * share
+                    totals.calls[bucket] += count * share
+            totals.refused += refused * share
 
-    def shown(self, now_s: float) -> dict[int, list[float | None]]:
+    def rows(self, now_s: float) -> dict[int, list[float | None]]:
         """Returns a row for each complete second: the number of calls, their median and 99th percentile
         latency in milliseconds, and the number of refusals."""
         return {
             second: [
-                round(sum(one.calls), 1),
-                quantile(one.calls, 0.5),
-                quantile(one.calls, 0.99),
-                round(one.refused, 1),
+                round(sum(totals.calls), 1),
+                quantile(totals.calls, 0.5),
+                quantile(totals.calls, 0.99),
+                round(totals.refused, 1),
             ]
-            for second, one in sorted(self._seconds.items())
-            if second <= now_s - LATE_S
+            for second, totals in sorted(self._seconds.items())
+            if second <= now_s - DISPLAY_DELAY_S
         }
 
 
@@ -75,10 +75,10 @@ def quantile(buckets: Sequence[float], share: float) -> float | None:
     if total < 0.5:
         return None
     left = total * share
-    for at, count in enumerate(buckets):
+    for bucket, count in enumerate(buckets):
         if count and left <= count:
-            low = BOUNDS_US[at - 1] if at else 0
-            high = BOUNDS_US[at] if at < len(BOUNDS_US) else low * 2
+            low = BOUNDS_US[bucket - 1] if bucket else 0
+            high = BOUNDS_US[bucket] if bucket < len(BOUNDS_US) else low * 2
             return round((low + (high - low) * left / count) / 1000, 2)
         left -= count
     return round(BOUNDS_US[-1] / 500, 2)

@@ -20,7 +20,7 @@ from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Denied
-from quorate.shards.frontends.monitoring.dashboard.console import Console
+from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
 from quorate.shards.frontends.monitoring.dashboard.permission import (
     CHANGING,
     READING,
@@ -43,7 +43,7 @@ HEADERS: Final = {
     "cross-origin-opener-policy": "same-origin",
     "cache-control": "no-store",
 }
-QUESTION_S: Final = 8.0
+QUERY_TIMEOUT_S: Final = 8.0
 """The timeout for a dashboard query to the cluster. It is shorter than the port's timeout for a whole
 request."""
 _RETRY_S: Final = 0.25
@@ -61,7 +61,7 @@ Ask = Callable[[dict[str, Any]], Awaitable[Any]]
 class Pages:
     """The HTTP handlers of the dashboard."""
 
-    def __init__(self, console: Console, door: Door) -> None:
+    def __init__(self, console: ClusterPoller, door: Door) -> None:
         self._console: Final = console
         self._door: Final = door
         questions = Questions(console.client, console.ids)
@@ -87,70 +87,73 @@ class Pages:
             if entry.name.rpartition(".")[2] in _TYPES
         }
         self.routes: Final = [
-            Route("/", self._file),
-            Route("/assets/{name}", self._file),
-            Route("/api/live", self._live),
-            Route("/api/{name}", self._read),
-            Route("/api/{name}", self._change, methods=["POST"]),
+            Route("/", self._serve_file),
+            Route("/assets/{name}", self._serve_file),
+            Route("/api/live", self._serve_live),
+            Route("/api/{name}", self._serve_query),
+            Route("/api/{name}", self._serve_change, methods=["POST"]),
         ]
 
-    async def _file(self, request: Request) -> Response:
+    async def _serve_file(self, request: Request) -> Response:
         name = request.path_params.get("name", "index.html")
-        found = self._files.get(name)
-        if found is None:
+        content = self._files.get(name)
+        if content is None:
             return Response("there is no such page\n", 404, HEADERS, "text/plain")
-        return Response(found, 200, HEADERS, _TYPES[name.rpartition(".")[2]])
+        return Response(content, 200, HEADERS, _TYPES[name.rpartition(".")[2]])
 
-    async def _live(self, request: Request) -> Response:
+    async def _serve_live(self, request: Request) -> Response:
         caller = await self._admit(request)
         if isinstance(caller, Response):
             return caller
         if self._console.is_full:
-            return _json({"error": "This node serves as many dashboards as it may."}, 503)
-        return _Stream(self._news(caller), 200, HEADERS, "text/event-stream")
+            return _json_response({"error": "This node serves as many dashboards as it may."}, 503)
+        return _Stream(self._stream_updates(caller), 200, HEADERS, "text/event-stream")
 
-    async def _news(self, caller: Caller) -> AsyncGenerator[bytes, None]:
+    async def _stream_updates(self, caller: Caller) -> AsyncGenerator[bytes, None]:
         """Yields server-sent events: first the complete state, then each change. The stream ends when the
         caller loses the right to read."""
-        with self._console.viewing() as viewer, suppress(Denied):  # The page reconnects, and then learns why.
+        with (
+            self._console.open_viewer() as viewer,
+            suppress(Denied),
+        ):  # The page reconnects, and then learns why.
             yield b": quorate\n\n"
             while True:
-                with self._door.gate.kept(caller, READING):
-                    news = await viewer.next()
-                yield b"data: " + msgspec.json.encode(news) + b"\n\n"
+                with self._door.gate.while_permitted(caller, READING):
+                    update = await viewer.next()
+                yield b"data: " + msgspec.json.encode(update) + b"\n\n"
 
-    async def _read(self, request: Request) -> Response:
+    async def _serve_query(self, request: Request) -> Response:
         caller = await self._admit(request)
         if isinstance(caller, Response):
             return caller
         ask = self._reads.get(request.path_params["name"])
         if ask is None:
-            return _UNKNOWN
+            return _NOT_FOUND_RESPONSE
         try:
             # The query runs with the node's own rights, so check that the caller keeps its right until the
             # answer.
-            with self._door.gate.kept(caller, READING):
+            with self._door.gate.while_permitted(caller, READING):
                 answer = await _answer(ask, dict(request.query_params))
             self._door.gate.require(caller, READING)
         except Denied as denied:
             refusal = refusal_of(denied.denial, READING, caller)
-            return _json({"error": refusal.text}, refusal.status)
+            return _json_response({"error": refusal.text}, refusal.status)
         return answer
 
-    async def _change(self, request: Request) -> Response:
+    async def _serve_change(self, request: Request) -> Response:
         caller = await self._admit(request, changes=True)
         if isinstance(caller, Response):
             return caller
         try:
             arguments = msgspec.json.decode(await request.body(), type=dict[str, Any])
         except (msgspec.DecodeError, RecursionError) as error:
-            return _json({"error": f"the request is not a JSON object: {error}"}, 400)
+            return _json_response({"error": f"the request is not a JSON object: {error}"}, 400)
         change = self._changes.get(request.path_params["name"])
         if change is None:
-            return _UNKNOWN
+            return _NOT_FOUND_RESPONSE
 
         async def act(arguments: dict[str, Any]) -> Any:
-            async with self._console.acting(caller) as client:
+            async with self._console.connect_as(caller) as client:
                 return await change(client, arguments)
 
         return await _answer(act, arguments)
@@ -159,15 +162,19 @@ class Pages:
         """Authorizes a request, and returns its caller. Returns an error response instead if the request is
         not permitted, or comes from another site's page."""
         origin, site = request.headers.get("origin"), request.headers.get("sec-fetch-site")
-        own = f"{request.url.scheme}://{request.headers.get('host', '')}"
-        if (origin is not None and origin.lower() != own.lower()) or (changes and origin is None):
-            return _json({"error": "only the dashboard's own page may ask this"}, 403)
+        own_origin = f"{request.url.scheme}://{request.headers.get('host', '')}"
+        if (origin is not None and origin.lower() != own_origin.lower()) or (changes and origin is None):
+            return _json_response({"error": "only the dashboard's own page may ask this"}, 403)
         if site is not None and site not in ("same-origin", "none"):
-            return _json({"error": "only the dashboard's own page may ask this"}, 403)
+            return _json_response({"error": "only the dashboard's own page may ask this"}, 403)
         if changes and request.headers.get("content-type") != "application/json":
-            return _json({"error": "the request must be application/json"}, 415)
-        found = await admit(self._door, request, CHANGING if changes else READING)
-        return _json({"error": found.text}, found.status) if isinstance(found, Refusal) else found
+            return _json_response({"error": "the request must be application/json"}, 415)
+        verdict = await admit(self._door, request, CHANGING if changes else READING)
+        return (
+            _json_response({"error": verdict.text}, verdict.status)
+            if isinstance(verdict, Refusal)
+            else verdict
+        )
 
 
 class _Stream(StreamingResponse):
@@ -193,19 +200,21 @@ async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
 async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
     """Runs a query, and returns its result or error as a JSON response. Retries while the cluster refuses it
     without effect, as a group does during a leader change."""
-    with trio.move_on_after(QUESTION_S) as limit:
+    with trio.move_on_after(QUERY_TIMEOUT_S) as limit:
         try:
-            return _json(await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline))
+            return _json_response(
+                await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline)
+            )
         except (WrongQuestion, TooLarge, ProtocolError) as error:  # ProtocolError: a node's "bad request".
-            return _json({"error": str(error)}, 400)
+            return _json_response({"error": str(error)}, 400)
         except QuorateError as error:
-            return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
-    return _json({"error": f"the cluster did not answer within {QUESTION_S:g} s"}, 504)
+            return _json_response({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
+    return _json_response({"error": f"the cluster did not answer within {QUERY_TIMEOUT_S:g} s"}, 504)
 
 
-def _json(value: Any, status: int = 200) -> Response:
+def _json_response(value: Any, status: int = 200) -> Response:
     headers = {**HEADERS, "www-authenticate": "Bearer"} if status == 401 else HEADERS
     return Response(msgspec.json.encode(value), status, headers, "application/json")
 
 
-_UNKNOWN: Final = _json({"error": "there is no such question"}, 404)
+_NOT_FOUND_RESPONSE: Final = _json_response({"error": "there is no such question"}, 404)

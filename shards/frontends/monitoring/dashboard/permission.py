@@ -6,20 +6,20 @@ from typing import Final, NamedTuple
 
 from starlette.requests import Request
 
-from quorate.router.addresses import numeric_address
-from quorate.router.tokens import token_in
+from quorate.router.addresses import parse_ip_address
+from quorate.router.tokens import token_from_header
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.gate.door import Door, Visit
 from quorate.shards.frontends.gate.gate import Denied, Need
-from quorate.shards.replica.system.access import RIGHTS, Right
+from quorate.shards.replica.system.access import RIGHT_NAMES, Right
 
-VISIT: Final = "quorate.visit"
+VISIT_KEY: Final = "quorate.visit"
 """The key under which a request's ASGI scope holds the ``Visit`` of its connection."""
 READING: Final = Need("dashboard", Right.READ)
 CHANGING: Final = Need("dashboard change", Right.ADMIN)
 _BAD_TOKEN: Final = "This token is not valid."
-_OF_PROXIES: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
+_PROXY_HEADERS: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
 
 
 class Refusal(NamedTuple):
@@ -34,9 +34,9 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
     """Authorizes a dashboard request, and returns its caller or a refusal. With access control on, the gate
     decides. With it off, every program that reaches the port may read, and changes need a certificate or a
     program on this host."""
-    visit: Visit = request.scope[VISIT]
+    visit: Visit = request.scope[VISIT_KEY]
     gate, header = door.gate, request.headers.get("authorization", "")
-    token = token_in(header.encode("latin-1"))
+    token = token_from_header(header.encode("latin-1"))
     caller = visit.shown
     try:
         caller = await gate.identify(visit.shown, token)
@@ -46,16 +46,20 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
         return refusal_of(denied.denial, need, caller)
     if header and not caller.token:  # The gate ignores a wrong token while access control is off.
         return Refusal(401, _BAD_TOKEN)
-    if need.right == Right.ADMIN and not gate.access().is_on and (why := _objection(request, caller)):
-        gate.refuse(caller, Denial(Cause.RIGHT, why), need)
-        return Refusal(403, why)
+    if (
+        need.right == Right.ADMIN
+        and not gate.access().is_on
+        and (reason := _change_refusal_reason(request, caller))
+    ):
+        gate.refuse(caller, Denial(Cause.RIGHT, reason), need)
+        return Refusal(403, reason)
     return caller
 
 
 def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
     """Converts a denial by the gate to an HTTP status and a message for a person in a browser."""
     if denial.cause == Cause.RIGHT:
-        text = f"This needs the right {RIGHTS[need.right]} for everything, which {caller.user} does not have."
+        text = f"This needs the right {RIGHT_NAMES[need.right]} for everything, which {caller.user} does not have."
         return Refusal(403 if need.right == Right.ADMIN else 401, text)
     if denial.cause == Cause.TOKEN:
         return Refusal(401, _BAD_TOKEN)
@@ -64,14 +68,14 @@ def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
     return Refusal(503, f"This node cannot serve you now: {denial.text}.")
 
 
-def _objection(request: Request, caller: Caller) -> str:
+def _change_refusal_reason(request: Request, caller: Caller) -> str:
     """Returns why the client may not make changes in a cluster without access control, or an empty string if
     it may."""
     if caller.user:
         return ""
-    host = numeric_address(caller.address)
+    host = parse_ip_address(caller.address)
     if host is None or not host.is_loopback:
         return "Changes need a client certificate, or a browser on the node's own host."
-    if any(name in request.headers for name in _OF_PROXIES):
+    if any(name in request.headers for name in _PROXY_HEADERS):
         return "Changes do not work through a proxy, since the node cannot tell who asks."
     return ""

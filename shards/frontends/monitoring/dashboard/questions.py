@@ -12,8 +12,8 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import Overloaded, Unavailable
-from quorate.primitives.handles.handle import together
-from quorate.primitives.registry import names
+from quorate.primitives.handles.handle import run_concurrently
+from quorate.primitives.registry import names_by_number
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client
@@ -27,9 +27,14 @@ from quorate.router.wire.answers import (
 from quorate.shards.engine.access.audit import SESSION_DIGITS
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
-from quorate.shards.frontends.monitoring.observer import add_names, claims_to, clients_of, list_running
+from quorate.shards.frontends.monitoring.observer import (
+    add_names,
+    fetch_session_clients,
+    list_claims,
+    list_running,
+)
 from quorate.shards.frontends.monitoring.queue_survey import SURVEY_S, Survey
-from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, SessionRow, merged
+from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, SessionRow, merge_registrations
 
 NAMES_MAX: Final = 200
 DEAD_LETTERS_MAX: Final = 100
@@ -57,20 +62,26 @@ class Questions:
         """Lists the first primitives in the argument ``namespace`` whose names begin with ``prefix`` and
         whose type is ``type``."""
         client = await self._client()
-        found = []
+        rows = []
         try:
             listing = client.primitives(
-                _text(arguments, "prefix"),
-                _text(arguments, "type") or None,
-                namespace=_text(arguments, "namespace"),
+                _text_argument(arguments, "prefix"),
+                _text_argument(arguments, "type") or None,
+                namespace=_text_argument(arguments, "namespace"),
             )
-            async for one in listing:
-                found.append({"name": one.name, "type": one.type, "partitions": one.partitions})
-                if len(found) > NAMES_MAX:
+            async for primitive in listing:
+                rows.append(
+                    {"name": primitive.name, "type": primitive.type, "partitions": primitive.partitions}
+                )
+                if len(rows) > NAMES_MAX:
                     break
         except ValueError as error:
             raise WrongQuestion(str(error)) from None
-        return {"names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values())}
+        return {
+            "names": rows[:NAMES_MAX],
+            "more": len(rows) > NAMES_MAX,
+            "types": sorted(names_by_number().values()),
+        }
 
     async def primitive(self, arguments: Mapping[str, object]) -> object:
         """Describes the primitive given by the arguments ``namespace`` and ``name``, including the sessions
@@ -80,7 +91,7 @@ class Questions:
             return {"found": False}
         handle: Any = client.open(answer["type"], answer["name"], namespace=answer["namespace"])
         size = await handle.size() if hasattr(handle, "size") else None
-        claims = await claims_to(client.admin, self._ids, answer, PARTITIONS_ASKED_MAX)
+        claims = await list_claims(client.admin, self._ids, answer, PARTITIONS_ASKED_MAX)
         return {
             "found": True,
             "name": answer["name"],
@@ -97,13 +108,13 @@ class Questions:
     async def queues(self, arguments: Mapping[str, object]) -> object:
         """Lists the most urgent work queues, queues and consumers whose namespace or name contains the
         argument ``part``."""
-        client, part, survey = await self._client(), _text(arguments, "part"), Survey(NAMES_MAX)
+        client, part, survey = await self._client(), _text_argument(arguments, "part"), Survey(NAMES_MAX)
         groups = set((await client.shard_map()).owners)
-        survey.unread_groups, places = len(groups), trio.CapacityLimiter(GROUPS_AT_ONCE)
+        survey.unread_groups, limiter = len(groups), trio.CapacityLimiter(GROUPS_AT_ONCE)
 
         async def read(group: int) -> None:
             start: bytes | None = b""
-            async with places:
+            async with limiter:
                 while start is not None:
                     try:
                         page = await client.admin("queues", group, start)
@@ -111,14 +122,14 @@ class Questions:
                         return  # The dashboard shows how many groups were not read.
                     for kind in ("work_queues", "queues", "consumers"):
                         page[kind] = [
-                            one for one in page[kind] if part in f"{one['namespace']}/{one['name']}"
+                            row for row in page[kind] if part in f"{row['namespace']}/{row['name']}"
                         ]
                     survey.add(page)
                     start = page["following"]
             survey.unread_groups -= 1
 
         with trio.move_on_after(SURVEY_S):
-            await together([partial(read, group) for group in groups])
+            await run_concurrently([partial(read, group) for group in groups])
         survey.trim()
         return {
             "work_queues": survey.work_queues,
@@ -152,14 +163,14 @@ class Questions:
             "limits": asdict(await queue.limits()),
             "running": running,
             "dead": dead,
-            "clients": await clients_of(client, self._ids, {task["session"] for task in running}),
+            "clients": await fetch_session_clients(client, self._ids, {task["session"] for task in running}),
         }
 
     async def _describe(self, arguments: Mapping[str, object]) -> PrimitiveDescription | None:
         client, namespace, name = (
             await self._client(),
-            _text(arguments, "namespace"),
-            _text(arguments, "name"),
+            _text_argument(arguments, "namespace"),
+            _text_argument(arguments, "name"),
         )
         try:
             answer: PrimitiveDescription | None = await client.admin("primitive-info", name, namespace)
@@ -169,7 +180,7 @@ class Questions:
 
     async def group(self, arguments: Mapping[str, object]) -> object:
         """Returns the leader's description of the group whose number is the argument ``group``."""
-        number = _text(arguments, "group")
+        number = _text_argument(arguments, "group")
         if not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
             raise WrongQuestion(f"{number!r} is not the number of a group")
         return await (await self._client()).admin("group", int(number))
@@ -184,23 +195,23 @@ class Questions:
         """Lists the sessions whose ids begin with the argument ``id``, up to a limit. Sessions with the most
         holdings come first."""
         client = await self._client()
-        found: list[Registration] = []
-        is_whole = True
-        async with aclosing(self._ids.search(client, _text(arguments, "id").lower())) as every:
-            async for one in every:
-                found.append(one)
-                if len(found) == SESSIONS_MAX:
-                    is_whole = False
+        registrations: list[Registration] = []
+        is_complete = True
+        async with aclosing(self._ids.search(client, _text_argument(arguments, "id").lower())) as matches:
+            async for registration in matches:
+                registrations.append(registration)
+                if len(registrations) == SESSIONS_MAX:
+                    is_complete = False
                     break
-        sessions = sorted(merged(found), key=lambda one: (-one["holdings"], one["id"]))
-        clients = await clients_of(client, self._ids, [one["id"] for one in sessions])
-        return {"sessions": sessions, "more": not is_whole, "clients": clients}
+        sessions = sorted(merge_registrations(registrations), key=lambda one: (-one["holdings"], one["id"]))
+        clients = await fetch_session_clients(client, self._ids, [one["id"] for one in sessions])
+        return {"sessions": sessions, "more": not is_complete, "clients": clients}
 
     async def session(self, arguments: Mapping[str, object]) -> object:
         """Describes the session given by the argument ``id``, and the primitives that it holds or waits
         for."""
         client = await self._client()
-        session = await self._ids.whole(client, _session(arguments))
+        session = await self._ids.find_full_id(client, _session_argument(arguments))
         if session is None:
             return {"found": False, "sessions": [], "held": [], "clients": {}}
         answer: list[Registration] = await client.admin("session", session)
@@ -213,23 +224,23 @@ class Questions:
             for group in {one["group"] for one in answer}:
                 nursery.start_soon(ask, group)
         await add_names(client, held)
-        for one in held:
-            self._ids.shorten_all(one["claims"])
-        others = {claim["session"] for one in held for claim in one["claims"]}
+        for partition in held:
+            self._ids.shorten_all(partition["claims"])
+        others = {claim["session"] for partition in held for claim in partition["claims"]}
         return {
             "found": bool(answer),
-            "sessions": self._shortened(merged(answer)),
+            "sessions": self._shorten_ids(merge_registrations(answer)),
             "held": held,
-            "clients": await clients_of(client, self._ids, others | {self._ids.shorten(session)}),
+            "clients": await fetch_session_clients(client, self._ids, others | {self._ids.shorten(session)}),
         }
 
     async def clients(self, arguments: Mapping[str, object]) -> dict[str, SessionClient]:
         """Returns the self-reported identity of the client of each session in the comma-separated argument
         ``ids``."""
-        ids = [_session({"id": one}) for one in _text(arguments, "ids").split(",") if one]
-        return await clients_of(await self._client(), self._ids, ids)
+        ids = [_session_argument({"id": one}) for one in _text_argument(arguments, "ids").split(",") if one]
+        return await fetch_session_clients(await self._client(), self._ids, ids)
 
-    def _shortened(self, sessions: Iterable[SessionRow]) -> list[SessionRow]:
+    def _shorten_ids(self, sessions: Iterable[SessionRow]) -> list[SessionRow]:
         return [{**one, "id": self._ids.shorten(one["id"])} for one in sessions]
 
     # --- Changes: with the caller's own rights --------------------------------------------------------
@@ -237,39 +248,39 @@ class Questions:
     async def move_leader(self, client: Client, arguments: Mapping[str, object]) -> object:
         """Moves the leadership of the argument ``group`` to ``node``, both given as numbers, and waits until
         that node leads."""
-        group, node = _number(arguments, "group"), _number(arguments, "node")
+        group, node = _number_argument(arguments, "group"), _number_argument(arguments, "node")
         return {"moved": await move_leadership(client, client.admin, group, node)}
 
     async def move_slots(self, client: Client, arguments: Mapping[str, object]) -> object:
         """Starts moving the slots from the argument ``first`` to ``last`` to the group ``group``."""
-        first, last = _number(arguments, "first"), _number(arguments, "last")
+        first, last = _number_argument(arguments, "first"), _number_argument(arguments, "last")
         if not first <= last < SLOTS:
             raise WrongQuestion(f"{first}-{last} are no slots: they go from 0 to {SLOTS - 1}")
-        return await client.admin("slot-move", _number(arguments, "group"), first, last)
+        return await client.admin("slot-move", _number_argument(arguments, "group"), first, last)
 
     async def end_session(self, client: Client, arguments: Mapping[str, object]) -> object:
         """Ends the session given by the argument ``id``."""
-        session = await self._ids.whole(await self._client(), _session(arguments))
+        session = await self._ids.find_full_id(await self._client(), _session_argument(arguments))
         return {"groups": [] if session is None else await client.admin("session-end", session)}
 
 
-def _text(arguments: Mapping[str, object], name: str) -> str:
-    found = arguments.get(name, "")
-    if not isinstance(found, str):
-        raise WrongQuestion(f"{name} must be a text, not {found!r}")
-    return found
+def _text_argument(arguments: Mapping[str, object], name: str) -> str:
+    value = arguments.get(name, "")
+    if not isinstance(value, str):
+        raise WrongQuestion(f"{name} must be a text, not {value!r}")
+    return value
 
 
-def _number(arguments: Mapping[str, object], name: str) -> int:
-    found = arguments.get(name)
-    if type(found) is not int or not 0 <= found < 10**_DIGITS_MAX:
-        raise WrongQuestion(f"{name} must be a whole number, not {found!r}")
-    return found
+def _number_argument(arguments: Mapping[str, object], name: str) -> int:
+    value = arguments.get(name)
+    if type(value) is not int or not 0 <= value < 10**_DIGITS_MAX:
+        raise WrongQuestion(f"{name} must be a whole number, not {value!r}")
+    return value
 
 
-def _session(arguments: Mapping[str, object]) -> str:
-    found = _text(arguments, "id").lower()
-    if len(found) != SESSION_DIGITS or set(found) - set("0123456789abcdef"):
+def _session_argument(arguments: Mapping[str, object]) -> str:
+    session_id = _text_argument(arguments, "id").lower()
+    if len(session_id) != SESSION_DIGITS or set(session_id) - set("0123456789abcdef"):
         expected = f"expected {SESSION_DIGITS} digits"
-        raise WrongQuestion(f"{found!r} is not the beginning of a session id: {expected}")
-    return found
+        raise WrongQuestion(f"{session_id!r} is not the beginning of a session id: {expected}")
+    return session_id

@@ -17,11 +17,11 @@ from quorate.shards.storage.store.reclaiming.removals import Removals, Span, Tab
 from quorate.shards.storage.store.reclaiming.scan_timing import ScanTiming
 from quorate.shards.storage.store.space import DiskSpace
 
-CHECK_S: Final = 1.0
-_REST: Final = 20
+CHECK_INTERVAL_S: Final = 1.0
+_PAUSE_FACTOR: Final = 20
 """After a compaction, the thread pauses for this multiple of the compaction's duration."""
-_REST_S_MAX: Final = 60.0
-_URGENCY: Final = 8
+_PAUSE_S_MAX: Final = 60.0
+_URGENT_PAUSE_DIVISOR: Final = 8
 """The pause between compactions is divided by this if the disk is low on space, or if scans have spent more
 than ``_URGENT_LOST_S`` on skipping deleted rows."""
 _URGENT_LOST_S: Final = 0.1
@@ -61,8 +61,8 @@ class Reclaimer:
         """Guards ``_removals`` and ``_is_compacting``."""
         self._removals: Final = {family: Removals(compactor.tables(family)) for family in (LOG, STATE)}
         self._is_compacting = False
-        self._compacted_s: Final = dict.fromkeys(self._removals, now())
-        self._rest_s = 0.0
+        self._last_compacted_s: Final = dict.fromkeys(self._removals, now())
+        self._pause_s = 0.0
         self._closed: Final = threading.Event()
         self._thread: Final = threading.Thread(target=self._run, name="store reclaimer", daemon=True)
 
@@ -70,7 +70,7 @@ class Reclaimer:
         """Starts the thread."""
         self._thread.start()
 
-    def removed(self, keys: list[bytes], ranges: Sequence[tuple[int, bytes, bytes]]) -> None:
+    def count_deletions(self, keys: list[bytes], ranges: Sequence[tuple[int, bytes, bytes]]) -> None:
         """Counts the deletions of a written batch, to decide later where to compact. ``keys`` are deleted
         keys of groups' states, and ``ranges`` are deleted key ranges, as (column family, begin, end)."""
         with self._lock:
@@ -96,11 +96,11 @@ class Reclaimer:
         tables = [table for family in self._removals for table in self._compactor.tables(family)]
         self._space.table_bytes = sum([table.size for table in tables])
         is_urgent = self._space.is_low or self._scans.lost_s > _URGENT_LOST_S
-        rest_s = self._rest_s / _URGENCY if is_urgent else self._rest_s
-        if began_s < max(self._compacted_s.values()) + rest_s:
+        pause_s = self._pause_s / _URGENT_PAUSE_DIVISOR if is_urgent else self._pause_s
+        if began_s < max(self._last_compacted_s.values()) + pause_s:
             return
         for family, removals in self._removals.items():
-            span = self._begin(family)
+            span = self._choose_span(family)
             if span is None:
                 continue
             is_done = self._compactor.compact(family, span)
@@ -110,24 +110,26 @@ class Reclaimer:
                     removals.add(span)
             if family == STATE:
                 self._scans.lost_s = 0.0
-            self._compacted_s[family] = ended_s = self._now()
-            self._rest_s = min(_REST * (ended_s - began_s), _REST_S_MAX)
+            self._last_compacted_s[family] = ended_s = self._now()
+            self._pause_s = min(_PAUSE_FACTOR * (ended_s - began_s), _PAUSE_S_MAX)
 
-    def _begin(self, family: int) -> Span | None:
+    def _choose_span(self, family: int) -> Span | None:
         removals, tables = self._removals[family], self._compactor.tables(family)
         with self._lock:
             if self._closed.is_set():
                 return None
-            removals.divide(tables)
+            removals.update_cell_bounds(tables)
             if self._space.is_low:
                 span = removals.take_urgent(self._space.free)
             else:
                 lost_s = self._scans.lost_s if family == STATE else 0.0
                 spare = self._space.free - self._space.reserve if self._space.is_wanted else 0
-                span = removals.take_paid(self._now() - self._compacted_s[family], lost_s, spare)
+                span = removals.take_if_worthwhile(
+                    self._now() - self._last_compacted_s[family], lost_s, spare
+                )
             self._is_compacting = span is not None
             return span
 
     def _run(self) -> None:
-        while not self._closed.wait(CHECK_S):
+        while not self._closed.wait(CHECK_INTERVAL_S):
             self.step()

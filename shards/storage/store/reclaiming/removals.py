@@ -25,7 +25,7 @@ in about 0.1 ms."""
 RANGE_ROWS: Final = 128
 """A range deletion counts as this many removed rows, plus ``_CELL_ROWS`` for each cell (a table's key range)
 that it covers entirely."""
-_UPPER: Final = (0, 1)
+_UPPER_LEVELS: Final = (0, 1)
 """The levels of RocksDB whose tables overlap, so that any compaction may rewrite them all."""
 _NEIGHBOURS: Final = 8
 """A compaction covers the cell (a table's key range) with the most removed rows, and up to this many cells on
@@ -33,10 +33,10 @@ each side. So it lasts only seconds."""
 
 # A compaction's budget in bytes: for each removed row, for each second since the last compaction, and for
 # each second that scans have lost on removed rows.
-_BYTES_A_ROW: Final = 1 << 10
-_BYTES_A_SECOND: Final = 128 << 10
-_BYTES_A_LOST_SECOND: Final = 256 << 20
-_CELL_ROWS: Final = 2 * TABLE_BYTES // _BYTES_A_ROW
+_BYTES_PER_ROW: Final = 1 << 10
+_BYTES_PER_SECOND: Final = 128 << 10
+_BYTES_PER_LOST_SECOND: Final = 256 << 20
+_CELL_ROWS: Final = 2 * TABLE_BYTES // _BYTES_PER_ROW
 """The removed rows that are counted for a cell (a table's key range) that was deleted entirely. They give the
 compaction enough budget to rewrite two tables."""
 
@@ -74,47 +74,47 @@ class Removals:
         self._rows: dict[int, float] = {}
         """The estimated number of removed rows in each cell. Cell ``n`` has the keys with
         ``_bounds[n - 1] <= key < _bounds[n]``."""
-        self.divide(tables)
+        self.update_cell_bounds(tables)
         for table in tables:
             if table.tombstones:
                 self.add(Span(table.first, table.last + b"\0", float(table.tombstones)))
 
-    def divide(self, tables: Sequence[TableFile]) -> None:
+    def update_cell_bounds(self, tables: Sequence[TableFile]) -> None:
         """Adjusts the key ranges by which deleted rows are counted, so that they begin at the first keys of
         the current table files. The existing counts are spread over the new ranges."""
         if tables is self._tables:
             return
-        old, counted = self._bounds, self._rows
+        old_bounds, old_counts = self._bounds, self._rows
         self._tables = tables
         self._bounds = sorted({b"", KEYS_END, *[table.first for table in tables if table.level]})
         self._rows = {}
-        for cell, rows in counted.items():
-            self.add(Span(old[cell - 1], old[cell], rows))
+        for cell, rows in old_counts.items():
+            self.add(Span(old_bounds[cell - 1], old_bounds[cell], rows))
 
     def add_keys(self, keys: list[bytes]) -> None:
         """Adds each deleted key to the count of deleted rows in its key range. Sorts ``keys`` in place."""
         keys.sort()
-        done = 0
-        while done < len(keys):
-            cell = bisect_right(self._bounds, keys[done])
-            end = bisect_left(keys, self._bounds[cell], done)
-            self._count(cell, float(end - done))
-            done = end
+        start = 0
+        while start < len(keys):
+            cell = bisect_right(self._bounds, keys[start])
+            end = bisect_left(keys, self._bounds[cell], start)
+            self._add_to_cell(cell, float(end - start))
+            start = end
 
     def add_range(self, begin: bytes, end: bytes) -> None:
         """Adds an estimate to the counts of deleted rows, for a deletion of all keys from ``begin`` to before
         ``end``."""
-        whole = max(0, len(self._cells(begin, end)) - 2)
-        self.add(Span(begin, end, float(RANGE_ROWS + whole * _CELL_ROWS)))
+        inner_cells = max(0, len(self._cells_in_range(begin, end)) - 2)
+        self.add(Span(begin, end, float(RANGE_ROWS + inner_cells * _CELL_ROWS)))
 
     def add(self, span: Span) -> None:
         """Adds ``span.rows`` to the counts of deleted rows, spread evenly over the table files' key ranges
         that ``span`` overlaps."""
-        cells = self._cells(span.begin, span.end)
+        cells = self._cells_in_range(span.begin, span.end)
         for cell in cells:
-            self._count(cell, span.rows / len(cells))
+            self._add_to_cell(cell, span.rows / len(cells))
 
-    def take_paid(self, waited_s: float, lost_s: float, spare: int = 0) -> Span | None:
+    def take_if_worthwhile(self, waited_s: float, lost_s: float, spare: int = 0) -> Span | None:
         """Returns the key range with the most deleted rows and resets its counts, if compacting it is worth
         the cost; otherwise None.
 
@@ -123,47 +123,57 @@ class Removals:
         deleted rows. While space is wanted, the budget is at least ``spare``, the bytes that a compaction can
         take without filling the disk.
         """
-        span = self._densest()
+        span = self._find_densest_span()
         if span is None or (span.rows < ROWS_MIN and spare <= 0):
             return None
-        paid = span.rows * _BYTES_A_ROW + waited_s * _BYTES_A_SECOND + lost_s * _BYTES_A_LOST_SECOND
-        paid = max(paid if span.rows >= ROWS_MIN else 0.0, float(spare))
-        lower_bytes = sum(
-            [table.size for table in tables_in(span, self._tables) if table.level not in _UPPER]
+        budget_bytes = (
+            span.rows * _BYTES_PER_ROW + waited_s * _BYTES_PER_SECOND + lost_s * _BYTES_PER_LOST_SECOND
         )
-        return self._take(span) if paid >= self._upper_bytes() + lower_bytes else None
+        budget_bytes = max(budget_bytes if span.rows >= ROWS_MIN else 0.0, float(spare))
+        lower_bytes = sum(
+            [table.size for table in tables_in(span, self._tables) if table.level not in _UPPER_LEVELS]
+        )
+        return self._clear_counts(span) if budget_bytes >= self._upper_bytes() + lower_bytes else None
 
     def take_urgent(self, free_bytes: int) -> Span | None:
         """Chooses what to compact when the disk is nearly full. Returns the key range with the most deleted
         rows, and resets that range's count of them. One deleted row is enough, since it may be large. Returns
         None if no rows were deleted, or if only a few were and the compaction may need more than
         ``free_bytes``."""
-        span = self._densest()
+        span = self._find_densest_span()
         if span is None or (span.rows < RANGE_ROWS and self._upper_bytes() > free_bytes):
             return None
-        return self._take(span)
+        return self._clear_counts(span)
 
     def _upper_bytes(self) -> int:
-        return sum([table.size for table in self._tables if table.level in _UPPER])
+        return sum([table.size for table in self._tables if table.level in _UPPER_LEVELS])
 
-    def _densest(self) -> Span | None:
-        counted = self._rows
-        if not counted:
+    def _find_densest_span(self) -> Span | None:
+        row_counts = self._rows
+        if not row_counts:
             return None
-        middle = max([(rows, cell) for cell, rows in counted.items()])[1]
-        near = [cell for cell in range(middle - _NEIGHBOURS, middle + _NEIGHBOURS + 1) if cell in counted]
-        return Span(self._bounds[near[0] - 1], self._bounds[near[-1]], sum([counted[cell] for cell in near]))
+        densest_cell = max([(rows, cell) for cell, rows in row_counts.items()])[1]
+        nearby_cells = [
+            cell
+            for cell in range(densest_cell - _NEIGHBOURS, densest_cell + _NEIGHBOURS + 1)
+            if cell in row_counts
+        ]
+        return Span(
+            self._bounds[nearby_cells[0] - 1],
+            self._bounds[nearby_cells[-1]],
+            sum([row_counts[cell] for cell in nearby_cells]),
+        )
 
-    def _take(self, span: Span) -> Span:
-        for cell in self._cells(span.begin, span.end):
+    def _clear_counts(self, span: Span) -> Span:
+        for cell in self._cells_in_range(span.begin, span.end):
             self._rows.pop(cell, None)
         return span
 
-    def _cells(self, begin: bytes, end: bytes) -> list[int]:
+    def _cells_in_range(self, begin: bytes, end: bytes) -> list[int]:
         bounds = self._bounds
         return list(range(bisect_right(bounds, begin), bisect_left(bounds, min(end, KEYS_END)) + 1))
 
-    def _count(self, cell: int, rows: float) -> None:
+    def _add_to_cell(self, cell: int, rows: float) -> None:
         self._rows[cell] = self._rows.get(cell, 0.0) + rows
 
 

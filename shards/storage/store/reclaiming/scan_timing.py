@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.shards.storage.store.cursors import DatabaseIterator
 
-SAMPLE: Final = 13
+SCANS_PER_SAMPLE: Final = 13
 """One in this many scans is timed. The number is prime, so that scans which alternate in a fixed pattern are
 all sampled."""
 _SLOW_S: Final = 0.0002
@@ -26,13 +26,13 @@ class ScanTiming:
         """The estimated seconds that all scans have spent on skipping removed rows. The reclaimer resets it
         after a compaction."""
 
-    def sampled(self, iterator: DatabaseIterator) -> DatabaseIterator:
+    def wrap_if_sampled(self, iterator: DatabaseIterator) -> DatabaseIterator:
         """The iterator for a new scan: ``iterator`` itself, or a wrapper that times it."""
         self._scans += 1
-        return iterator if self._scans % SAMPLE else _Timed(iterator, self)
+        return iterator if self._scans % SCANS_PER_SAMPLE else _TimedIterator(iterator, self)
 
 
-class _Timed:
+class _TimedIterator:
     __slots__ = ("_cpu_s", "_iterator", "_timing")
 
     def __init__(self, iterator: DatabaseIterator, timing: ScanTiming) -> None:
@@ -55,27 +55,27 @@ class _Timed:
     def seek(self, key: bytes) -> None:
         began_s = perf_counter()
         self._iterator.seek(key)
-        self._stepped(began_s)
+        self._record_step(began_s)
 
     def seek_for_prev(self, key: bytes) -> None:
         began_s = perf_counter()
         self._iterator.seek_for_prev(key)
-        self._stepped(began_s)
+        self._record_step(began_s)
 
     def next(self) -> None:
         began_s = perf_counter()
         self._iterator.next()
-        self._stepped(began_s)
+        self._record_step(began_s)
 
     def prev(self) -> None:
         began_s = perf_counter()
         self._iterator.prev()
-        self._stepped(began_s)
+        self._record_step(began_s)
 
-    def _stepped(self, began_s: float) -> None:
-        took_s = perf_counter() - began_s
-        if took_s > _SLOW_S:
+    def _record_step(self, began_s: float) -> None:
+        elapsed_s = perf_counter() - began_s
+        if elapsed_s > _SLOW_S:
             # Count only CPU time, not waits for the disk or a CPU. The CPU clock is too slow to read at each
             # step, so it is read only after slow steps.
             before_s, self._cpu_s = self._cpu_s, thread_time()
-            self._timing.lost_s += SAMPLE * max(0.0, min(took_s, self._cpu_s - before_s))
+            self._timing.lost_s += SCANS_PER_SAMPLE * max(0.0, min(elapsed_s, self._cpu_s - before_s))

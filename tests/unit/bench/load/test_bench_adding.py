@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.bench.load.runs.adding import add_runs
-from quorate.bench.load.runs.recording import Seen
+from quorate.bench.load.runs.recording import CallTally
 from quorate.bench.load.runs.results import Measurement, Run, Shape
 from tests.helpers.bench_runs import MACHINE
 
@@ -15,13 +15,13 @@ pytestmark = pytest.mark.long("laboratory")
 
 def host(began_at: float, rate: int = 100, latency: float = 0.001) -> Run:
     """A run of two seconds, with a failed call in each."""
-    seen = Seen(seconds=2.0, began_at=began_at)
+    seen = CallTally(seconds=2.0, began_at=began_at)
     for second in (1.0, 2.0):
         seen.latencies.seconds.extend([latency] * rate)
-        seen.fail(OSError("full"))
+        seen.record_failure(OSError("full"))
         seen.tick(second)
     measured = Measurement(
-        subject="quorate", shape=Shape(workload="write", callers=4), repeat=0, load=seen.load()
+        subject="quorate", shape=Shape(workload="write", callers=4), repeat=0, load=seen.to_load()
     )
     return Run(began="", command="", machine=MACHINE, subjects=[], measurements=[measured])
 

@@ -11,8 +11,17 @@ import msgspec
 import pytest
 
 from quorate.bench.load.runs.compare import Verdict, compare_runs, compare_subjects, judge
-from quorate.bench.load.runs.medians import FAILED, P50, SERVER_CPU, SYNCS, THROUGHPUT, Medians, Spread, group
-from quorate.bench.load.runs.results import Load, Measurement, Run, Shape, SubjectInfo, read, write
+from quorate.bench.load.runs.medians import (
+    FAILED,
+    P50,
+    SERVER_CPU,
+    SYNCS,
+    THROUGHPUT,
+    Medians,
+    Spread,
+    group_repeats,
+)
+from quorate.bench.load.runs.results import Load, Measurement, Run, Shape, SubjectInfo, read_run, write_run
 from quorate.ops.cli import app
 from tests.helpers.bench_runs import MACHINE, measurement, run
 
@@ -45,12 +54,12 @@ def a_run(*measurements: Measurement, version: str = "1") -> Run:
 
 
 def saved(folder: Path, name: str, kept: Run) -> str:
-    write(kept, folder / name)
+    write_run(kept, folder / name)
     return str(folder / name)
 
 
 def only(measurements: list[Measurement]) -> Medians:
-    (found,) = group(measurements)
+    (found,) = group_repeats(measurements)
     return found
 
 
@@ -60,7 +69,7 @@ def only(measurements: list[Measurement]) -> Medians:
 def test_repeats_are_grouped_by_subject_and_shape() -> None:
     other = Shape(workload="write", callers=16)
     mine = [*of_rates(100, 300), *of_rates(5, shape=other), *of_rates(200)]
-    found = group([*mine, *of_rates(7, subject="etcd")])
+    found = group_repeats([*mine, *of_rates(7, subject="etcd")])
     assert [(one.subject, one.shape.callers, len(one.measurements)) for one in found] == [
         ("quorate", 64, 3),
         ("quorate", 16, 1),
@@ -286,7 +295,7 @@ def test_runs_with_nothing_in_common_fail(ran: Ran, tmp_path: Path) -> None:
 
 def test_a_run_survives_writing_and_reading(tmp_path: Path) -> None:
     kept = run(repeats=1)
-    assert read(Path(saved(tmp_path, "run", kept))) == kept
+    assert read_run(Path(saved(tmp_path, "run", kept))) == kept
 
 
 @pytest.mark.parametrize(

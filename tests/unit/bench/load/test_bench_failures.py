@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from quorate.bench.load.runs.compare import Verdict, compare_runs
 from quorate.bench.load.runs.merging import merge
-from quorate.bench.load.runs.page import page
-from quorate.bench.load.runs.panels import segments
-from quorate.bench.load.runs.results import Calls, Failed, Interval, Load, Run, Shape, write
-from quorate.bench.load.runs.summary import show_here
+from quorate.bench.load.runs.page import render_page
+from quorate.bench.load.runs.panels import split_into_segments
+from quorate.bench.load.runs.results import Calls, Failed, Interval, Load, Run, Shape, write_run
+from quorate.bench.load.runs.summary import print_summary
 from quorate.ops.cli import app
 from tests.helpers.bench_runs import measurement, run
 
@@ -53,31 +53,33 @@ def test_a_failure_in_one_repeat_shows_everywhere_and_is_worse(
     reason: str,
 ) -> None:
     old, new, bad = tmp_path / "old", tmp_path / "new", a_run(repeats, **fault)
-    write(a_run(repeats), old)
-    write(bad, new)
+    write_run(a_run(repeats), old)
+    write_run(bad, new)
     line = f"{count} (repeat {repeats}): {reason}"
     assert app.run(["bench", "report", str(new)]) == 0
     table, _, notes = capsys.readouterr().out.partition("Each cell")
     assert count in table
     assert line in notes
-    assert line in page(merge([bad], "quorate"))
+    assert line in render_page(merge([bad], "quorate"))
     assert app.run(["bench", "compare", str(old), str(new), "--threshold", "5000%"]) == 1
     printed = capsys.readouterr()
     assert line in printed.out
     assert "worse" in printed.err
-    assert not compare_runs(bad, a_run(repeats)).of(Verdict.WORSE)
+    assert not compare_runs(bad, a_run(repeats)).with_verdict(Verdict.WORSE)
 
 
 @pytest.mark.parametrize(("workload", "is_worse"), [("write", True), ("recovery", False)])
 def test_failed_calls_may_vary_only_where_servers_are_killed(workload: str, is_worse: bool) -> None:
     old, new = (a_run(3, replace(WRITE, workload=workload), errors=errors) for errors in (1, 2))
-    assert bool(compare_runs(old, new).of(Verdict.WORSE)) is is_worse
+    assert bool(compare_runs(old, new).with_verdict(Verdict.WORSE)) is is_worse
 
 
 def test_a_search_may_overload_a_system_at_a_new_rate_but_not_crash_it() -> None:
     faster = replace(WRITE, rate=9000.0)
     for new in (a_run(1, faster, errors=5), a_run(1, faster, crashes=True)):
-        assert len(compare_runs(a_run(1), replace(new, max_p99_ms=10.0)).of(Verdict.WORSE)) == len(new.failed)
+        assert len(compare_runs(a_run(1), replace(new, max_p99_ms=10.0)).with_verdict(Verdict.WORSE)) == len(
+            new.failed
+        )
 
 
 def test_a_crash_is_not_blamed_on_an_earlier_run() -> None:
@@ -87,7 +89,7 @@ def test_a_crash_is_not_blamed_on_an_earlier_run() -> None:
 
 def test_the_table_has_ranges_warnings_and_each_kind_of_call(capsys: pytest.CaptureFixture[str]) -> None:
     kinds = {"read": Calls(operations=1, p50_ms=1.0, p99_ms=7.0)}
-    show_here([a_run(3, kinds=kinds, warnings=["the load was busy"])], "quorate")
+    print_summary([a_run(3, kinds=kinds, warnings=["the load was busy"])], "quorate")
     shown = capsys.readouterr().out
     for text in ("1,001/s (1,000–1,002)", "read_p99_ms 7.00", "(repeat 3): the load was busy"):
         assert text in shown
@@ -96,16 +98,16 @@ def test_the_table_has_ranges_warnings_and_each_kind_of_call(capsys: pytest.Capt
 def test_a_ratio_of_latencies_is_not_inverted(capsys: pytest.CaptureFixture[str]) -> None:
     ours, theirs = (a_run(1, replace(WRITE, rate=9.0), p99_ms=p99) for p99 in (1.0, 3.0))
     ours.measurements.append(replace(theirs.measurements[0], subject="etcd"))
-    show_here([ours], "quorate")
+    print_summary([ours], "quorate")
     assert "3.00× quorate's p99" in capsys.readouterr().out
 
 
 def test_a_second_without_answers_is_a_gap_in_the_latencies() -> None:
     first = Interval(end_s=1.0, seconds=1.0, operations=9, p50_ms=1.0, p99_ms=2.0)
     series = [first, Interval(end_s=2.0, seconds=1.0, operations=0, errors=1), replace(first, end_s=3.0)]
-    parts = segments(series, lambda interval: interval.p99_ms)
+    parts = split_into_segments(series, lambda interval: interval.p99_ms)
     assert [[point.x for point in part] for part in parts] == [[0.5], [2.5]]
-    shown = page(merge([a_run(1, series=series)], "quorate"))
+    shown = render_page(merge([a_run(1, series=series)], "quorate"))
     for text in ("Throughput over time", "Latency, p99, over time", "shaded where calls failed"):
         assert text in shown
 

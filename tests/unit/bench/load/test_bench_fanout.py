@@ -13,11 +13,11 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.bench.load.runs.fanout import Board, allow_files
+from quorate.bench.load.runs.fanout import Board, ensure_open_file_limit
 from quorate.bench.load.runs.recording import LoadFailed
 from quorate.bench.load.runs.results import Load, Shape
-from quorate.bench.load.runs.shapes import shared
-from quorate.bench.load.targets.capacity import Search
+from quorate.bench.load.runs.shapes import describe_shared
+from quorate.bench.load.targets.capacity import RateSearch
 
 pytestmark = pytest.mark.long("laboratory")
 
@@ -31,11 +31,11 @@ def test_an_event_has_arrived_when_the_last_watcher_has_received_it(
         at = number % watchers
         had[at] += events
         began = time.perf_counter()
-        known = len(board.arrived)
+        known = len(board.arrival_times)
         board.receive(at, events)
-        assert len(board.arrived) == min(had)
-        assert all(moment >= began for moment in board.arrived[known:])
-    assert list(board.arrived) == sorted(board.arrived)
+        assert len(board.arrival_times) == min(had)
+        assert all(moment >= began for moment in board.arrival_times[known:])
+    assert list(board.arrival_times) == sorted(board.arrival_times)
 
 
 async def test_a_wait_for_events_ends_when_all_watchers_have_them() -> None:
@@ -55,13 +55,13 @@ async def test_a_wait_for_events_ends_when_all_watchers_have_them() -> None:
 def test_a_fanout_of_an_older_file_has_a_thousand_watchers() -> None:
     older = msgspec.json.decode(b'{"workload": "fanout", "callers": 1}', type=Shape)
     assert older == Shape(workload="fanout", callers=1, watchers=1000, idle_watchers=0)
-    assert shared([older]) == "3 nodes, 1,000 keys, 128 B, 16 groups, 1,000 watchers, 1 caller"
+    assert describe_shared([older]) == "3 nodes, 1,000 keys, 128 B, 16 groups, 1,000 watchers, 1 caller"
 
 
 def test_a_search_compares_the_rate_with_puts_rather_than_events() -> None:
     load = Load(operations=1000, seconds=1.0, p50_ms=1.0, p90_ms=1.0, p99_ms=1.0, longest_ms=1.0)
-    search = Search(20.0, {10.0: load, 20.0: load}, operations_each=100)
-    assert (search.passed, search.missed) == (10.0, 20.0)
+    search = RateSearch(20.0, {10.0: load, 20.0: load}, operations_each=100)
+    assert (search.highest_passing, search.lowest_failing) == (10.0, 20.0)
 
 
 def test_too_many_open_files_are_refused() -> None:
@@ -70,4 +70,4 @@ def test_too_many_open_files_are_refused() -> None:
         pytest.skip("there is no limit here")
     Board(1000)
     with pytest.raises(LoadFailed, match=rf"open files are needed, {hard} are allowed: raise ulimit -n"):
-        allow_files(int(Path("/proc/sys/fs/nr_open").read_text()) + 1)
+        ensure_open_file_limit(int(Path("/proc/sys/fs/nr_open").read_text()) + 1)

@@ -8,22 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.load.runs.results import keep
+from quorate.bench.load.runs.results import save_atomically
 
 pytestmark = pytest.mark.long("laboratory")
 
 
 def test_a_file_behind_a_link_is_created_and_replaced(tmp_path: Path) -> None:
-    keep(tmp_path / "kept", b"one")
+    save_atomically(tmp_path / "kept", b"one")
     (tmp_path / "link").symlink_to("kept")
-    keep(tmp_path / "link", b"two")
+    save_atomically(tmp_path / "link", b"two")
     assert (tmp_path / "kept").read_bytes() == b"two"
     assert (tmp_path / "link").is_symlink()
     assert sorted(file.name for file in tmp_path.iterdir()) == ["kept", "link"]
 
 
 def test_a_device_is_written_to_and_not_replaced() -> None:
-    keep(Path("/dev/null"), b"gone")
+    save_atomically(Path("/dev/null"), b"gone")
     assert stat.S_ISCHR(os.stat("/dev/null").st_mode)
 
 
@@ -31,7 +31,7 @@ def test_a_pipe_is_written_to(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     reader = os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)
     try:
-        keep(tmp_path / "pipe", b"through")
+        save_atomically(tmp_path / "pipe", b"through")
         assert os.read(reader, 100) == b"through"
     finally:
         os.close(reader)
@@ -40,5 +40,5 @@ def test_a_pipe_is_written_to(tmp_path: Path) -> None:
 def test_a_directory_is_refused_and_nothing_is_left(tmp_path: Path) -> None:
     (tmp_path / "directory").mkdir()
     with pytest.raises(IsADirectoryError):
-        keep(tmp_path / "directory", b"data")
+        save_atomically(tmp_path / "directory", b"data")
     assert [file.name for file in tmp_path.iterdir()] == ["directory"]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.load.micro.__main__ import STEPS, microseconds
+from quorate.bench.load.micro.__main__ import STEPS, measure_microseconds
 
 pytestmark = pytest.mark.long("laboratory")
 
 
 @pytest.mark.parametrize("step", STEPS)
 def test_every_step_runs_and_has_a_cost(step: str) -> None:
-    assert microseconds(step, 64, 1) > 0
+    assert measure_microseconds(step, 64, 1) > 0

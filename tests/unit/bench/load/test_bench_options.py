@@ -10,10 +10,16 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from quorate.bench.load.runs.choices import Mixed, key_chooser, pair_chooser, recorder, value_chooser
+from quorate.bench.load.runs.choices import (
+    MixedOperation,
+    key_chooser,
+    make_recorder,
+    pair_chooser,
+    value_chooser,
+)
 from quorate.bench.load.runs.options import DEFAULTS, OPTIONS, check_options, with_options
-from quorate.bench.load.runs.plan import shapes
-from quorate.bench.load.runs.recording import LoaderArguments, Seen, key_names
+from quorate.bench.load.runs.plan import build_shapes
+from quorate.bench.load.runs.recording import CallTally, LoaderArguments, key_names
 from quorate.bench.load.runs.results import Shape
 
 MIXED = Shape(workload="mixed", callers=8, keys=3)
@@ -38,8 +44,8 @@ def test_even_a_batch_of_incompressible_values_does_not_shrink() -> None:
 
 @pytest.mark.parametrize("share", [0.0, 0.5, 0.9, 1.0])
 def test_reads_have_their_share_and_their_own_latencies(share: float) -> None:
-    seen, call = Seen(), Mixed(replace(MIXED, read_share=share), 0, lambda: 0.001, lambda: 0.5)
-    record = recorder(call, seen)
+    seen, call = CallTally(), MixedOperation(replace(MIXED, read_share=share), 0, lambda: 0.001, lambda: 0.5)
+    record = make_recorder(call, seen)
     for _ in range(10_000):
         record(call())
     assert len(seen.kinds["read"]) == pytest.approx(10_000 * share, rel=0.03)
@@ -56,7 +62,7 @@ def test_an_option_reaches_the_load_or_is_refused(option: dict[str, Any]) -> Non
     with pytest.raises(SystemExit):
         LoaderArguments.parse("m", "", ["mixed"], words)
     with pytest.raises(ValueError, match="does not apply to election"):
-        with_options(shapes(["election"]), replace(DEFAULTS, **option), default_callers=True)
+        with_options(build_shapes(["election"]), replace(DEFAULTS, **option), default_callers=True)
 
 
 @pytest.mark.parametrize("clients", [1, 3, 5, 8])

@@ -27,11 +27,11 @@ RUNNING = RunningCluster(
     nodes=1,
     groups=16,
     versions="",
-    workloads=frozenset(loader.CALLS),
+    workloads=frozenset(loader.CALL_WORKLOADS),
     module=loader.MODULE,
     remove_names=lambda: None,
 )
-LARGE = {name: Shape(workload=name, callers=1, keys=5000, rate=50.0) for name in loader.CALLS}
+LARGE = {name: Shape(workload=name, callers=1, keys=5000, rate=50.0) for name in loader.CALL_WORKLOADS}
 
 
 @dataclass
@@ -56,7 +56,9 @@ class FakeClient:
 
 def preparation_of(shape: Shape, cluster: RunningCluster = RUNNING) -> Preparation:
     command = cluster.load(cluster, shape, 1.0, 1.0)
-    return Preparation.of(LoaderArguments.parse("", "", loader.CALLS, command[command.index("--target") :]))
+    return Preparation.from_arguments(
+        LoaderArguments.parse("", "", loader.CALL_WORKLOADS, command[command.index("--target") :])
+    )
 
 
 @pytest.mark.parametrize("workload", LARGE)

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from quorate.bench.load.runs.compare import Verdict, compare_subjects
 from quorate.bench.load.runs.medians import with_ratios
 from quorate.bench.load.runs.merging import merge
-from quorate.bench.load.runs.page import page
-from quorate.bench.load.runs.ratios import STRICT, USUAL, paired, unpaired
-from quorate.bench.load.runs.results import Shape, write
-from quorate.bench.load.runs.summary import show_here
+from quorate.bench.load.runs.page import render_page
+from quorate.bench.load.runs.ratios import STRICT_CONFIDENCE, USUAL_CONFIDENCE, paired_ratio, unpaired_ratio
+from quorate.bench.load.runs.results import Shape, write_run
+from quorate.bench.load.runs.summary import print_summary
 from quorate.ops.cli import app
 from tests.helpers.bench_runs import measurement, run
 
@@ -39,25 +39,29 @@ def turns(draw, repeats, noise, factor=1.0):
 @pytest.mark.parametrize("repeats", [3, 5, 11, 25])
 def test_equal_systems_differ_in_at_most_about_one_comparison_of_twenty(noise, repeats):
     draw = Random(repeats)
-    assert sum(paired(turns(draw, repeats, NOISES[noise])).is_clear for _ in range(TRIALS)) < 0.07 * TRIALS
+    assert (
+        sum(paired_ratio(turns(draw, repeats, NOISES[noise])).is_clear for _ in range(TRIALS)) < 0.07 * TRIALS
+    )
 
 
 @pytest.mark.parametrize(("noise", "repeats"), [("normal", 5), ("skewed", 20)])
 def test_a_slowdown_of_30_percent_is_found(noise, repeats):
     draw = Random(1)
-    ratios = [paired(turns(draw, repeats, NOISES[noise], 0.7)) for _ in range(TRIALS)]
+    ratios = [paired_ratio(turns(draw, repeats, NOISES[noise], 0.7)) for _ in range(TRIALS)]
     assert sum(ratio.is_clear and ratio.times < 1 for ratio in ratios) > 0.9 * TRIALS
     assert sum(ratio.interval[0] <= 0.7 <= ratio.interval[1] for ratio in ratios) > 0.93 * TRIALS
 
 
 def test_intervals_agree_with_a_calculation_by_hand():
     logs = [math.exp(value) for value in (1, 2, 3)]
-    assert list(map(math.log, paired([(value, 1) for value in logs]).interval)) == pytest.approx(
+    assert list(map(math.log, paired_ratio([(value, 1) for value in logs]).interval)) == pytest.approx(
         [-0.484, 4.484], abs=0.001
     )
-    assert math.log(unpaired(logs, logs, USUAL).interval[1]) == pytest.approx(2.267, abs=0.001)
-    assert unpaired([2, 2, 2], [1, 1, 1], STRICT).interval == pytest.approx((2, 2))
-    assert paired([(1, 0)] * 3) is unpaired([1, 1, 1], [0, 1, 2], USUAL) is None
+    assert math.log(unpaired_ratio(logs, logs, USUAL_CONFIDENCE).interval[1]) == pytest.approx(
+        2.267, abs=0.001
+    )
+    assert unpaired_ratio([2, 2, 2], [1, 1, 1], STRICT_CONFIDENCE).interval == pytest.approx((2, 2))
+    assert paired_ratio([(1, 0)] * 3) is unpaired_ratio([1, 1, 1], [0, 1, 2], USUAL_CONFIDENCE) is None
 
 
 def a_run(**rates):
@@ -82,13 +86,13 @@ def a_run(**rates):
 )
 def test_every_output_gives_the_same_verdict(etcd, verdict, compared, capsys, tmp_path):
     kept = with_ratios(a_run(quorate=(1000, 2000, 4000), etcd=etcd))
-    write(kept, file := tmp_path / "run.json")
+    write_run(kept, file := tmp_path / "run.json")
     (stored,) = (one for one in json.loads(file.read_text())["ratios"] if one["figure"] == "ops/s")
     assert (stored["subject"], stored["base"], stored["verdict"]) == ("etcd", "quorate", verdict)
     said = "{:.2f}–{:.2f}: {}".format(*stored["interval"], verdict) if stored["interval"] else verdict
-    show_here([kept], "quorate")
+    print_summary([kept], "quorate")
     assert said in capsys.readouterr().out
-    assert f"<small>{said}</small>" in page(merge([kept], "quorate"))
+    assert f"<small>{said}</small>" in render_page(merge([kept], "quorate"))
     (line,) = (one for one in compare_subjects(kept, "quorate").lines if one.figure == "ops/s")
     assert line.verdict is compared
     app.run(["bench", "compare", str(file), "--base", "quorate", "-w", "json"])

@@ -15,7 +15,7 @@ def test_percentiles_and_histogram_include_every_latency() -> None:
     latencies = Latencies()
     for number in range(1, 1001):
         latencies.record(number / 1000)
-    load = latencies.load(1000, 2.0, errors=3, cpu_seconds=0.5, extra={"gap_s": 1.5})
+    load = latencies.to_load(1000, 2.0, errors=3, cpu_seconds=0.5, extra={"gap_s": 1.5})
     assert (load.operations, load.seconds, load.errors, load.cpu_seconds) == (1000, 2.0, 3, 0.5)
     assert load.p50_ms == pytest.approx(500, rel=0.001)
     assert load.p90_ms == pytest.approx(900, rel=0.001)
@@ -29,7 +29,7 @@ def test_percentiles_and_histogram_include_every_latency() -> None:
 
 def test_a_load_without_an_answer_fails() -> None:
     with pytest.raises(ValueError, match="no call was answered, and 7 failed"):
-        Latencies().load(0, 1.0, errors=7)
+        Latencies().to_load(0, 1.0, errors=7)
 
 
 def test_in_a_closed_loop_calls_are_due_at_once_until_the_end() -> None:
@@ -45,9 +45,9 @@ def test_at_a_rate_calls_are_due_by_schedule_even_if_late() -> None:
 
 def test_calls_that_were_due_long_ago_are_given_up_and_counted() -> None:
     pace = Pace(4.0, 100.0, 1.0)
-    assert not pace.gives_up(101.0 + LATE_SECONDS - 0.1)
+    assert not pace.give_up_if_late(101.0 + LATE_SECONDS - 0.1)
     assert pace.given_up == 0
-    assert all(pace.gives_up(101.0 + LATE_SECONDS) for _ in range(3))
+    assert all(pace.give_up_if_late(101.0 + LATE_SECONDS) for _ in range(3))
     assert pace.given_up == 3
 
 

@@ -13,10 +13,10 @@ import msgspec
 import pytest
 
 from quorate.bench.load.runs.merging import merge
-from quorate.bench.load.runs.page import page
-from quorate.bench.load.runs.panels import distribution, nines, sweeps
-from quorate.bench.load.runs.plots import Axis, Bar, Point, Series, bars, curves
-from quorate.bench.load.runs.results import Run, Shape, write
+from quorate.bench.load.runs.page import render_page
+from quorate.bench.load.runs.panels import find_sweeps, latency_by_nines, merge_latencies
+from quorate.bench.load.runs.plots import Axis, Bar, Point, Series, plot_bars, plot_curves
+from quorate.bench.load.runs.results import Run, Shape, write_run
 from quorate.ops.cli import app
 from tests.helpers.bench_runs import MACHINE, latencies, measurement, run, svg
 
@@ -39,12 +39,12 @@ def ran(capsys: pytest.CaptureFixture[str]) -> Ran:
 @pytest.fixture(scope="module")
 def whole() -> str:
     """The page of a run of everything."""
-    return page(merge([run()], "quorate"))
+    return render_page(merge([run()], "quorate"))
 
 
 @pytest.fixture
 def kept(tmp_path: Path) -> str:
-    write(run(repeats=1), tmp_path / "run.json")
+    write_run(run(repeats=1), tmp_path / "run.json")
     return str(tmp_path / "run.json")
 
 
@@ -116,27 +116,29 @@ def test_the_page_shows_notes_missing_systems_failures_machine_and_command(whole
 
 
 def test_a_page_divides_each_system_by_the_base_and_judges_nothing() -> None:
-    text = page(merge([few(("quorate", 100.0), ("etcd-native", 40.0))], "quorate"))
+    text = render_page(merge([few(("quorate", 100.0), ("etcd-native", 40.0))], "quorate"))
     assert "0.40×" in text[text.index("beside each other system") :].partition("</table>")[0]
     assert "Targets" not in text
 
 
 def test_a_page_can_be_made_of_one_measurement() -> None:
-    text = page(merge([few(("quorate", 1000.0))], "quorate"))
+    text = render_page(merge([few(("quorate", 1000.0))], "quorate"))
     titles = re.findall(r"<figcaption><b>([^<]+)", text)
     assert titles == ["ops/s", "p50 ms", "p99 ms", "Distribution of latencies", "CPU time", "Memory"]
     assert "beside each other system" not in text
 
 
 def test_the_same_run_gives_the_same_page() -> None:
-    once, again = (page(merge([few(("quorate", 1000.0), ("etcd", 500.0))], "quorate")) for _ in range(2))
+    once, again = (
+        render_page(merge([few(("quorate", 1000.0), ("etcd", 500.0))], "quorate")) for _ in range(2)
+    )
     assert once == again
 
 
 def test_names_from_a_file_are_escaped() -> None:
     evil = '<b>$x^{&"$</b>'
     kept = few((evil, 1000.0))
-    text = page(merge([kept], evil))
+    text = render_page(merge([kept], evil))
     assert evil not in text
     assert "&lt;b&gt;$x^{&amp;" in text
 
@@ -147,7 +149,7 @@ def test_names_from_a_file_are_escaped() -> None:
 def test_scales_begin_at_zero_unless_values_differ_widely() -> None:
     def ticks(*values: float) -> list[str]:
         points = [Point(at + 1.0, value, value, value) for at, value in enumerate(values)]
-        drawn = svg(curves("t", Axis("x"), Axis("y"), [Series(0, points)]))
+        drawn = svg(plot_curves("t", Axis("x"), Axis("y"), [Series(0, points)]))
         return re.findall(r"text-anchor: end[^>]*>([\d.,]+)<", drawn)
 
     assert ticks(10, 12)[0] == "0"
@@ -157,7 +159,7 @@ def test_scales_begin_at_zero_unless_values_differ_widely() -> None:
 
 def test_bars_are_labelled_by_their_sum() -> None:
     rows = [Bar("quorate", 0, (100, 40)), Bar("etcd", 1, (7,), 6, 8)]
-    drawn = svg(bars("t", Axis("µs", format="{:.0f}".format), rows))
+    drawn = svg(plot_bars("t", Axis("µs", format="{:.0f}".format), rows))
     assert ">140<" in drawn
     assert ">quorate<" in drawn
 
@@ -165,16 +167,16 @@ def test_bars_are_labelled_by_their_sum() -> None:
 def test_loads_that_differ_in_one_dimension_are_a_sweep() -> None:
     shapes = [Shape(workload="w", callers=callers) for callers in (1, 16)]
     shapes += [Shape(workload="w", callers=16, groups=64), Shape(workload="w", callers=16, rate=10.0)]
-    found = {(one.over.name, len(one.shapes)) for one in sweeps(shapes)}
+    found = {(one.over.name, len(one.shapes)) for one in find_sweeps(shapes)}
     assert found == {("callers", 2), ("groups", 2)}
 
 
 def test_distributions_of_repeats_are_merged() -> None:
     taken = [measurement("quorate", WRITE, at, 1000.0, p50_ms=p50) for at, p50 in enumerate((1.0, 100.0))]
-    histogram = distribution(taken)
+    histogram = merge_latencies(taken)
     assert histogram is not None
     assert histogram.get_total_count() == 2 * latencies(1000)[1].get_total_count()
-    points = nines(histogram)
+    points = latency_by_nines(histogram)
     assert points[0][0] == 0
     at_90 = min(points, key=lambda pair: abs(pair[0] - 1))
     assert at_90[1] == pytest.approx(histogram.get_value_at_percentile(100 - 100 / 10 ** at_90[0]) / 1e3)
@@ -183,7 +185,7 @@ def test_distributions_of_repeats_are_merged() -> None:
 
 def test_there_is_no_distribution_where_one_repeat_has_none() -> None:
     taken = [measurement(subject, WRITE, 0, 1000.0) for subject in ("quorate", "zookeeper")]
-    assert distribution(taken) is None
+    assert merge_latencies(taken) is None
 
 
 # --- Several runs -------------------------------------------------------------------------------------
@@ -218,14 +220,14 @@ def test_a_page_does_not_overwrite_a_run(ran: Ran, kept: str) -> None:
 
 def test_runs_of_several_machines_are_shown_with_a_warning() -> None:
     other = few(("etcd", 50.0), machine=msgspec.structs.replace(MACHINE, cores=8))
-    text = page(merge([few(("quorate", 100.0)), other], "quorate"))
+    text = render_page(merge([few(("quorate", 100.0)), other], "quorate"))
     assert "These runs are from different hosts" in text
 
 
 def test_the_time_of_a_sync_does_not_make_another_machine() -> None:
     slower = msgspec.structs.replace(MACHINE, disk=MACHINE.disk.rpartition(", ")[0] + ", 999 µs a sync")
     assert slower != MACHINE and not slower.differences(MACHINE)
-    text = page(merge([few(("quorate", 100.0)), few(("etcd", 50.0), machine=slower)], "quorate"))
+    text = render_page(merge([few(("quorate", 100.0)), few(("etcd", 50.0), machine=slower)], "quorate"))
     assert "These runs are from different hosts" not in text
     other = msgspec.structs.replace(MACHINE, disk="xfs on another, 1 µs a sync")
     assert other.differences(MACHINE) == [("disk", "xfs on another", MACHINE.disk.rpartition(", ")[0])]
@@ -256,7 +258,7 @@ def test_without_an_output_file_tables_are_printed(ran: Ran, kept: str) -> None:
 
 
 def test_the_base_comes_first_and_the_others_have_its_ratio(ran: Ran, tmp_path: Path) -> None:
-    write(few(("quorate", 300.0), ("etcd", 100.0)), tmp_path / "run.json")
+    write_run(few(("quorate", 300.0), ("etcd", 100.0)), tmp_path / "run.json")
     _, out, _ = ran(str(tmp_path / "run.json"))
     assert "0.33× quorate's ops/s" in out
     _, out, _ = ran(str(tmp_path / "run.json"), "--base", "etcd")
@@ -266,14 +268,14 @@ def test_the_base_comes_first_and_the_others_have_its_ratio(ran: Ran, tmp_path: 
 
 def test_the_page_is_written_to_the_output_file(ran: Ran, tmp_path: Path) -> None:
     file = tmp_path / "run.json"
-    write(few(("quorate", 300.0)), file)
+    write_run(few(("quorate", 300.0)), file)
     output = tmp_path / "report.html"
     assert ran(str(file), "-o", str(output)) == (0, f"{output}\n", "")
     assert output.read_text(encoding="utf-8").startswith("<!doctype html>")
 
 
 def test_errors_are_one_line(ran: Ran, kept: str, tmp_path: Path) -> None:
-    write(few(), tmp_path / "empty.json")
+    write_run(few(), tmp_path / "empty.json")
     cases = {
         (): "give a results file of quorate bench run",
         (str(tmp_path / "empty.json"),): "it has no results",
@@ -293,7 +295,7 @@ def test_broken_latencies_are_refused_in_one_line(ran: Ran, tmp_path: Path, enco
     kept = few(("quorate", 300.0))
     one = kept.measurements[0]
     broken = msgspec.structs.replace(one, load=msgspec.structs.replace(one.load, latencies=encoded))
-    write(msgspec.structs.replace(kept, measurements=[broken]), tmp_path / "run.json")
+    write_run(msgspec.structs.replace(kept, measurements=[broken]), tmp_path / "run.json")
     code, _, err = ran(str(tmp_path / "run.json"), "-o", str(tmp_path / "report.html"))
     assert code == 2
     assert err.startswith("quorate: the latencies of quorate, write cannot be decoded: ")

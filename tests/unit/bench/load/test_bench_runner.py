@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from quorate.bench.load.runs import runner as module
-from quorate.bench.load.runs.plan import Plan, shapes
-from quorate.bench.load.runs.results import Failed, Load, MachineInfo, Measurement, Run, Shape, read
+from quorate.bench.load.runs.plan import Plan, build_shapes
+from quorate.bench.load.runs.results import Failed, Load, MachineInfo, Measurement, Run, Shape, read_run
 from quorate.bench.load.runs.runner import Runner
 from quorate.bench.load.runs.subjects import Cluster
 
@@ -96,7 +96,7 @@ class Pretended:
         self.clusters: list[Idle] = []
         self.starts = 0
 
-    def missing(self) -> str | None:
+    def why_unavailable(self) -> str | None:
         return None
 
     def version(self) -> str:
@@ -122,22 +122,22 @@ class Silent:
         self._path = path
         self.kept: list[int] = []
 
-    def progressed(self, line: str) -> None:
+    def on_progress(self, line: str) -> None:
         assert line
 
-    def begins(self, what: str, left_s: float) -> None:
+    def on_begin(self, what: str, left_s: float) -> None:
         assert what
         assert left_s >= 0
 
-    def ended(self, result: Measurement | Failed) -> None:
-        found = read(self._path)
+    def on_result(self, result: Measurement | Failed) -> None:
+        found = read_run(self._path)
         self.kept.append(len(found.measurements) + len(found.failed))
 
 
 def execute(path: Path, *subjects: Pretended, repeats: int = 1, **asked: Any) -> Run:
     """Runs them, and reads the file back."""
     asked = {"workloads": ["write"], "callers": [1], **asked}
-    plan = Plan(subjects=subjects, shapes=shapes(**asked), repeats=repeats, seconds=0.1, warm_up=0.1)
+    plan = Plan(subjects=subjects, shapes=build_shapes(**asked), repeats=repeats, seconds=0.1, warm_up=0.1)
     known = Run(
         began="",
         command="",
@@ -151,7 +151,7 @@ def execute(path: Path, *subjects: Pretended, repeats: int = 1, **asked: Any) ->
     assert follower.kept == list(range(1, plan.count + 1)), "each is in the file before the next begins"
     assert all(cluster.is_stopped for subject in subjects for cluster in subject.clusters)
     assert [entry.name for entry in path.parent.iterdir()] == [path.name], "nothing else is left"
-    return read(path)
+    return read_run(path)
 
 
 def test_the_result_of_a_load_is_kept_with_its_shape(tmp_path: Path) -> None:
@@ -281,4 +281,4 @@ def test_an_interrupt_stops_servers_and_keeps_results(tmp_path: Path) -> None:
     with pytest.raises(KeyboardInterrupt):
         execute(path, a, workloads=["write", "read"])
     assert a.clusters[0].is_stopped
-    assert [one.shape.workload for one in read(path).measurements] == ["write"]
+    assert [one.shape.workload for one in read_run(path).measurements] == ["write"]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.load.runs.sampling import Meter, age_s, command_line, processes_of, resident_mb
+from quorate.bench.load.runs.sampling import Meter, age_s, command_line, find_processes, resident_mb
 
 pytestmark = pytest.mark.long("laboratory")
 BURN = """
@@ -103,4 +103,4 @@ def test_a_process_is_found_by_its_command_line_and_has_an_age(burner: subproces
     assert 0 <= before < 60
     time.sleep(0.1)
     assert age_s(burner.pid) >= before + 0.08
-    assert processes_of(command_line(burner.pid)) == [burner.pid]
+    assert find_processes(command_line(burner.pid)) == [burner.pid]

@@ -10,9 +10,15 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.servers import Servers
-from quorate.bench.load.peers.loading import Side, measure_recovery, measure_threads
+from quorate.bench.load.peers.loading import RecoveryHooks, measure_recovery, measure_threads
 from quorate.bench.load.runs import loops
-from quorate.bench.load.runs.recording import BEGUN, LoaderArguments, LoadFailed, conclude, print_begun
+from quorate.bench.load.runs.recording import (
+    BEGUN_LINE,
+    LoaderArguments,
+    LoadFailed,
+    print_begun,
+    run_and_report,
+)
 from quorate.bench.load.runs.results import Load, Shape
 from tests.helpers.waiting import GUARD_S
 
@@ -111,7 +117,7 @@ def test_only_answered_calls_are_operations(
     assert load.operations == sum((one.calls + 1) // 2 for one in callers)
     assert load.errors == sum(one.calls // 2 for one in callers)
     assert load.p50_ms >= 15
-    assert capsys.readouterr().out == f"{BEGUN}\n"
+    assert capsys.readouterr().out == f"{BEGUN_LINE}\n"
 
 
 @KINDS
@@ -171,13 +177,13 @@ def test_expected_errors_are_printed_in_one_line() -> None:
         raise ExceptionGroup("several", [Refused("go\naway")])
 
     with pytest.raises(SystemExit, match=r"^etcd: Refused: go away$"):
-        conclude("etcd", group, (Refused,))
+        run_and_report("etcd", group, (Refused,))
 
     def mistake() -> Load:
         raise KeyError("x")
 
     with pytest.raises(KeyError):
-        conclude("etcd", mistake, (Refused,))
+        run_and_report("etcd", mistake, (Refused,))
 
 
 class ServersThatSleep:
@@ -217,7 +223,7 @@ def test_recovery_measures_the_gap_and_the_restart(tmp_path: Path) -> None:
     shape = Shape(workload="recovery", callers=1)
     arguments = LoaderArguments(target=target, shape=shape, seconds=1.5, warm_up=0.1, pids=pids)
     try:
-        side = Side(fake.put, fake.leads, fake.serves, (Refused,))
+        side = RecoveryHooks(fake.put, fake.leads, fake.serves, (Refused,))
         load = asyncio.run(measure_recovery(arguments, side))
         assert fake.servers.pids[1] != pids[1]
         assert [fake.servers.pids[0], fake.servers.pids[2]] == [pids[0], pids[2]]
@@ -235,6 +241,6 @@ def test_recovery_needs_the_servers_processes() -> None:
     async def put(number: int) -> None:
         raise AssertionError
 
-    side = Side(put, lambda address: True, lambda address: True, ())
+    side = RecoveryHooks(put, lambda address: True, lambda address: True, ())
     with pytest.raises(LoadFailed, match="recovery needs --pids, one for each of 3 servers, not 1"):
         asyncio.run(measure_recovery(arguments, side))

@@ -13,7 +13,7 @@ import pytest
 from quorate.bench.harness.etcd import command as etcd_command
 from quorate.bench.harness.servers import Servers, make_directory
 from quorate.bench.load.peers import installing
-from quorate.bench.load.peers.nats_server import configuration as nats_configuration
+from quorate.bench.load.peers.nats_server import format_configuration as nats_configuration
 from quorate.bench.load.peers.pipeline_server import command as pipeline_command
 from quorate.bench.load.peers.pysyncobj_server import Periods
 from quorate.bench.load.peers.pysyncobj_server import command as pysyncobj_command
@@ -193,15 +193,15 @@ def test_a_directory_that_is_not_empty_is_refused(tmp_path: Path) -> None:
 
 
 def test_missing_parts_are_named_with_how_to_install_them(tmp_path: Path) -> None:
-    assert installing.program("no-such-server", "some-package")() == (
+    assert installing.make_program_check("no-such-server", "some-package")() == (
         "no-such-server is not installed: run `make install-peers` as root, or `apt-get install some-package`"
     )
-    assert installing.program("sh", "dash")() is None
-    assert installing.module("no_such_module", "some-client")() == (
+    assert installing.make_program_check("sh", "dash")() is None
+    assert installing.make_module_check("no_such_module", "some-client")() == (
         "the Python package some-client is not installed: run `make install-peers`"
     )
-    assert installing.module("trio", "trio")() is None
-    missing = installing.file(tmp_path / "gone", "it is not built", "build it")
+    assert installing.make_module_check("trio", "trio")() is None
+    missing = installing.make_file_check(tmp_path / "gone", "it is not built", "build it")
     assert missing() == f"it is not built ({tmp_path / 'gone'}): build it"
     assert installing.first(lambda: None, lambda: "one", lambda: "two")() == "one"
     assert installing.first(lambda: None)() is None

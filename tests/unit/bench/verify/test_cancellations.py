@@ -16,7 +16,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.bench.verify.cancellations import __main__ as cancellations
-from quorate.bench.verify.cancellations.__main__ import Cancellations, Tally
+from quorate.bench.verify.cancellations.__main__ import CancellationRun, Tally
 from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.wire.records import Kind, Type, decode_command
@@ -75,7 +75,7 @@ async def cancelled(seed: int, count: int, *, loses: bool = False) -> tuple[Repe
     lose = client.port.lose if loses else None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(disturb, client.port, dice)
-        tally = await Cancellations(client, other, count, dice, "x", lose=lose).run()
+        tally = await CancellationRun(client, other, count, dice, "x", lose=lose).run()
         nursery.cancel_scope.cancel()
     return group, tally
 

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from quorate.bench.verify.checker.books import VERSIONS, Booking, Books, violations
-from quorate.bench.verify.checker.serial import Access, disorder
+from quorate.bench.verify.checker.books import VERSIONS, Booking, Books, find_violations
+from quorate.bench.verify.checker.serial import Access, find_serial_violation
 from tests.helpers.chance import SEED
 
 
@@ -29,8 +29,8 @@ ANOMALIES = {
 @pytest.mark.parametrize("name", ANOMALIES)
 def test_an_anomaly_is_found_and_needs_each_of_its_calls(name):
     calls = ANOMALIES[name]
-    assert all(str(call) in disorder(calls) for call in calls)
-    assert not any(disorder(fewer) for fewer in combinations(calls, len(calls) - 1))
+    assert all(str(call) in find_serial_violation(calls) for call in calls)
+    assert not any(find_serial_violation(fewer) for fewer in combinations(calls, len(calls) - 1))
 
 
 def may_precede(one, other):
@@ -52,7 +52,7 @@ def test_the_verdict_equals_that_of_trying_every_order():
                 random.choice((reads, writes))[key] = random.randrange(4)
             calls.append(access(begun, random.choice((None, begun, begun + 2)), reads, **writes))
         fits = any(all(may_precede(*two) for two in combinations(order, 2)) for order in permutations(calls))
-        assert (disorder(calls) is None) == fits, calls
+        assert (find_serial_violation(calls) is None) == fits, calls
         verdicts.add(fits)
     assert verdicts == {True, False}
 
@@ -80,7 +80,7 @@ def read(at, **values):
     ],
 )
 def test_correct_books_pass(calls, books):
-    assert [*violations(calls, books)] == []
+    assert [*find_violations(calls, books)] == []
 
 
 @pytest.mark.parametrize(
@@ -99,4 +99,4 @@ def test_correct_books_pass(calls, books):
     ],
 )
 def test_wrong_books_are_found(said, calls, books):
-    assert said in next(violations(calls, books))
+    assert said in next(find_violations(calls, books))

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.bench.verify.checker.check import check
-from quorate.bench.verify.checker.page import page
+from quorate.bench.verify.checker.page import render_page
 from quorate.bench.verify.checker.record import HistoryFormatError, parse
 from quorate.bench.verify.processes.recorder import Counts, LiveRecorder
 from quorate.bench.verify.workloads.recording import RecordingClient
@@ -42,7 +42,7 @@ def test_a_grant_before_the_promised_time_is_a_violation(kind: str, first: Asked
     story.call("b", *second, gives=2)
     assert story.blamed() == f"{second[0]} 2"
     assert "ms before the time that remaining() had promised for token 1" in story.reason()
-    assert "remaining()" in page(story.verdict(), story.verdict().worst(), "history")
+    assert "remaining()" in render_page(story.verdict(), story.verdict().worst(), "history")
 
 
 @pytest.mark.parametrize(("kind", "first", "second"), CONFLICTS)
@@ -100,7 +100,7 @@ async def test_recorded_clients_show_a_session_that_ends_too_early() -> None:
     recorder, group = LiveRecorder(lines.append, lambda: 0, Counts(), "lock"), Group()
     ports = [LocalPort(group), LocalPort(group)]
     near, far = (
-        RecordingClient("", port, recorder, f"c{at}", ["x"], recorder.granted)
+        RecordingClient("", port, recorder, f"c{at}", ["x"], recorder.on_granted)
         for at, port in enumerate(ports)
     )
     await near.lock("x").acquire()

@@ -60,7 +60,11 @@ def test_a_recorded_history_is_read_back() -> None:
 
 def test_a_caller_goes_on_under_fresh_names() -> None:
     recorder, _ = recorded()
-    assert [recorder.fresh(name) for name in ("c1.0", "c1.0#2", "c2.0")] == ["c1.0#2", "c1.0#3", "c2.0#2"]
+    assert [recorder.new_process_name(name) for name in ("c1.0", "c1.0#2", "c2.0")] == [
+        "c1.0#2",
+        "c1.0#3",
+        "c2.0#2",
+    ]
 
 
 def test_a_lost_lease_is_recorded_as_an_open_call() -> None:

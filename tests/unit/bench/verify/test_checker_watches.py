@@ -138,7 +138,7 @@ def lost(*events: dict[str, Any], infos: int = 1) -> Story:
     for _ in range(infos):
         story.begin(process, "next", kind="watch")
         story.end(process, UNKNOWN)
-        process = story.recorder.fresh(process)
+        process = story.recorder.new_process_name(process)
     return tell(story, *events, process=process)
 
 

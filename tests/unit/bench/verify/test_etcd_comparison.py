@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.bench.verify.etcd_api.comparing import narrowed
-from quorate.bench.verify.etcd_api.known import KNOWN, row_of
+from quorate.bench.verify.etcd_api.comparing import narrow_difference
+from quorate.bench.verify.etcd_api.known import KNOWN, find_documented_row
 from quorate.bench.verify.etcd_api.trials import BREAK, Mismatch, Result, mismatches
 from tests.helpers.devprocess import ROOT
 
@@ -29,11 +29,11 @@ def test_each_allowed_difference_has_its_row_in_the_manual() -> None:
 def test_a_documented_difference_allows_only_the_documented_answer() -> None:
     too_large = [3, "etcdserver: request is too large"]
     refused = Mismatch("long_keys", {}, "put 60001 bytes", "answered", too_large)
-    assert row_of(refused) == "a key"
-    assert row_of(refused._replace(got=[2, "internal error"])) is None
-    assert row_of(refused._replace(name="put 60000 bytes")) is None
+    assert find_documented_row(refused) == "a key"
+    assert find_documented_row(refused._replace(got=[2, "internal error"])) is None
+    assert find_documented_row(refused._replace(name="put 60000 bytes")) is None
 
 
 def test_the_report_shows_the_smallest_part_with_all_differences() -> None:
-    assert narrowed({"a": [1, 2], "b": 3}, {"a": [1, 0], "b": 3}) == ("['a'][1]", 2, 0)
-    assert narrowed({"a": [1, 2]}, {"a": [0, 0]}) == ("['a']", [1, 2], [0, 0])
+    assert narrow_difference({"a": [1, 2], "b": 3}, {"a": [1, 0], "b": 3}) == ("['a'][1]", 2, 0)
+    assert narrow_difference({"a": [1, 2]}, {"a": [0, 0]}) == ("['a']", [1, 2], [0, 0])

@@ -12,7 +12,7 @@ import trio.testing
 from trio._core._run import _r as scheduling
 
 from quorate.bench.verify.checker.check import check
-from quorate.bench.verify.checker.kinds import BY_TYPE
+from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.checker.record import Recorder, parse
 from quorate.bench.verify.workloads.catalog import WORKLOADS
 from quorate.bench.verify.workloads.recording import RecordingClient
@@ -110,7 +110,7 @@ class _Port(LocalPort):
         return await super().query(ref, op, *args, **more)
 
     def _note(self, ref: Reference, is_query: bool, op: int) -> None:
-        kind = BY_TYPE[registry.names()[ref.type]].name
+        kind = KIND_BY_TYPE[registry.names_by_number()[ref.type]].name
         is_key_lock = kind in ("map", "sorted_map") and _RECORDED_AS.get() == "lock"
         if _RECORDED_AS.get() == kind or is_key_lock:
             self._sent.add((ref.type, is_query, op))
@@ -140,7 +140,7 @@ async def _run(workload: Workload, sent: set[tuple[int, bool, int]]) -> None:
 
 
 def _unjudged(name: str, sent: set[tuple[int, bool, int]]) -> set[str]:
-    type_ = registry.handle(name).TYPE
+    type_ = registry.load_handle_class(name).TYPE
     return {
         operation.name
         for is_query, operations in ((False, OPERATIONS[type_].commands), (True, OPERATIONS[type_].queries))

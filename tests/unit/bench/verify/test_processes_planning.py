@@ -15,7 +15,7 @@ from quorate.bench.verify.processes.network import CannotRun
 from quorate.bench.verify.processes.pictures import gaps_of
 from quorate.bench.verify.processes.planning import LOADED, plans
 from quorate.bench.verify.processes.report import Run, page
-from quorate.bench.verify.processes.runner import InjectedFault, Outcome, judged
+from quorate.bench.verify.processes.runner import InjectedFault, Outcome, judge_afterwards
 
 pytestmark = pytest.mark.long("laboratory")
 ALL = [REGISTRY[name] for name in LOADED]
@@ -60,7 +60,7 @@ def test_an_impossible_history_fails_its_episode(tmp_path: Path) -> None:
     ]
     (tmp_path / "counter.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
     outcome = Outcome(1, "1/1", 3, ["counter", "map"])
-    with judged(outcome, tmp_path):
+    with judge_afterwards(outcome, tmp_path):
         raise ExceptionGroup("of a nursery", [RuntimeError(f"see {tmp_path}/n1.log"), KeyError("a bug")])
     assert outcome.verdicts["counter"]["verdict"] == "violation"
     assert outcome.verdicts["map"]["text"] == "there is no history"

@@ -61,7 +61,7 @@ async def test_a_release_overtaken_by_the_loss_of_the_lease_has_an_unknown_outco
 ) -> None:
     lines: list[str] = []
     client = recording(lines)
-    lock: Any = client.recorded(cast(Any, Lock(state, released)))
+    lock: Any = client.wrap_handle(cast(Any, Lock(state, released)))
     grant = await lock.acquire()
     assert await grant.release() is released
     assert [json.loads(line)["type"] for line in lines[1:]] == ["invoke", "ok", "invoke", ended]
@@ -79,7 +79,7 @@ def test_a_caller_that_dies_leaves_its_call_open() -> None:
 
     lines: list[str] = []
     client = recording(lines)
-    lock: Any = client.recorded(cast(Any, Endless(LeaseState.CONNECTED, True)))
+    lock: Any = client.wrap_handle(cast(Any, Endless(LeaseState.CONNECTED, True)))
     call = lock.acquire()
     call.send(None)
     call.close()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.bench.verify.workloads.histories import HistoryViolation, Operation, check_real_time
-from quorate.bench.verify.workloads.lock import Fenced
+from quorate.bench.verify.workloads.lock import FencedNumber
 
 
 def operation(begun: int, ended: int | None, position: int | None, *, writes: bool = True) -> Operation:
@@ -43,7 +43,7 @@ def test_call_of_unknown_outcome_may_take_effect_late_but_not_before_it_began() 
 
 
 def test_fenced_number_refuses_outdated_tokens() -> None:
-    fenced = Fenced()
+    fenced = FencedNumber()
     assert fenced.write(5, 1)
     assert fenced.read(7) == 1
     assert not fenced.write(5, 2)

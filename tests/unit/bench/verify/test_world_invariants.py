@@ -60,45 +60,47 @@ def disks_with(*entries: Entry, count: int = 3) -> list[Disk]:
 def checks(*disks: Disk) -> GroupChecks:
     found = GroupChecks(GROUP, disks, FOUNDERS)
     for replica in (1, 2, 3):
-        found.started(ReplicaId(replica))
+        found.on_started(ReplicaId(replica))
     return found
 
 
 def test_two_leaders_in_one_term() -> None:
     found = checks()
-    found.observed(View(ReplicaId(1), role=Role.LEADER), Log(), settled=True)
+    found.check_replica(View(ReplicaId(1), role=Role.LEADER), Log(), settled=True)
     with pytest.raises(InvariantViolation, match="two leaders"):
-        found.observed(View(ReplicaId(2), role=Role.LEADER), Log(), settled=True)
+        found.check_replica(View(ReplicaId(2), role=Role.LEADER), Log(), settled=True)
 
 
 def test_same_index_and_term_with_other_data_or_another_entry_before() -> None:
     found = checks()
     log = Log([entry(1, 1), entry(1, 2, b"a")])
-    found.wrote(log, log.stored)
+    found.check_written(log, log.stored)
     with pytest.raises(InvariantViolation, match="log matching"):
-        found.wrote(Log([entry(1, 1), entry(1, 2, b"b")]), [entry(1, 2, b"b")])
+        found.check_written(Log([entry(1, 1), entry(1, 2, b"b")]), [entry(1, 2, b"b")])
     other = Log([entry(1, 1), entry(2, 2), entry(3, 3)])
-    found.wrote(other, other.stored)
+    found.check_written(other, other.stored)
     with pytest.raises(InvariantViolation, match="log matching"):
-        found.wrote(Log([entry(1, 1), entry(1, 2), entry(3, 3)]), [entry(3, 3)])
+        found.check_written(Log([entry(1, 1), entry(1, 2), entry(3, 3)]), [entry(3, 3)])
 
 
 def test_leader_without_an_entry_that_was_committed_before_its_term() -> None:
     log = Log([entry(1, 1), entry(1, 2)])
     found = checks(*disks_with(*log.stored))
-    found.observed(View(ReplicaId(1), commit=Index(2), last_index=Index(2)), log, settled=True)
+    found.check_replica(View(ReplicaId(1), commit=Index(2), last_index=Index(2)), log, settled=True)
     short = Log([entry(1, 1)])
     leader = View(ReplicaId(2), term=Term(2), role=Role.LEADER, last_index=Index(1))
-    found.observed(leader, short, settled=False)
+    found.check_replica(leader, short, settled=False)
     with pytest.raises(InvariantViolation, match="leader completeness"):
-        found.observed(leader, short, settled=True)
+        found.check_replica(leader, short, settled=True)
 
 
 def test_two_replicas_that_commit_different_entries() -> None:
     found = checks(*disks_with(entry(1, 1)))
-    found.observed(View(ReplicaId(1), commit=Index(1), last_index=Index(1)), Log([entry(1, 1)]), settled=True)
+    found.check_replica(
+        View(ReplicaId(1), commit=Index(1), last_index=Index(1)), Log([entry(1, 1)]), settled=True
+    )
     with pytest.raises(InvariantViolation, match="was committed"):
-        found.observed(
+        found.check_replica(
             View(ReplicaId(2), term=Term(2), commit=Index(1), last_index=Index(1)),
             Log([entry(2, 1)]),
             settled=True,
@@ -111,19 +113,21 @@ def test_entry_called_committed_that_a_majority_would_lose_with_the_power() -> N
         disk.durable.log(GROUP).stored.clear()
     view = View(ReplicaId(1), commit=Index(1), last_index=Index(1))
     with pytest.raises(InvariantViolation, match="1 disks keep it"):
-        checks(*disks).observed(view, Log([entry(1, 1)]), settled=True)
+        checks(*disks).check_replica(view, Log([entry(1, 1)]), settled=True)
 
 
 def test_commit_or_term_that_goes_back_within_a_boot_but_not_across_boots() -> None:
     found = checks(*disks_with(entry(1, 1)))
     log = Log([entry(1, 1)])
-    found.observed(View(ReplicaId(1), term=Term(3), commit=Index(1), last_index=Index(1)), log, settled=True)
+    found.check_replica(
+        View(ReplicaId(1), term=Term(3), commit=Index(1), last_index=Index(1)), log, settled=True
+    )
     with pytest.raises(InvariantViolation, match="commit goes back"):
-        found.observed(View(ReplicaId(1), term=Term(3), last_index=Index(1)), log, settled=True)
+        found.check_replica(View(ReplicaId(1), term=Term(3), last_index=Index(1)), log, settled=True)
     with pytest.raises(InvariantViolation, match="term 2 after 3"):
-        found.observed(View(ReplicaId(1), term=Term(2), commit=Index(1)), log, settled=True)
-    found.started(ReplicaId(1))
-    found.observed(View(ReplicaId(1), term=Term(2), last_index=Index(1)), log, settled=True)
+        found.check_replica(View(ReplicaId(1), term=Term(2), commit=Index(1)), log, settled=True)
+    found.on_started(ReplicaId(1))
+    found.check_replica(View(ReplicaId(1), term=Term(2), last_index=Index(1)), log, settled=True)
 
 
 def test_promises_that_the_disk_would_not_keep() -> None:
@@ -166,8 +170,8 @@ def test_acknowledgement_of_an_entry_that_is_being_replaced_tells_of_the_former_
 def test_checks_begin_with_the_first_replica_though_its_disk_refuses_writes() -> None:
     ledgers = Ledgers({NodeId(1): Disk()})
     with pytest.raises(InvariantViolation, match="before it has a replica"):
-        ledgers.of(GROUP)
-    assert ledgers.of(GROUP, FOUNDERS).memberships == [(START, FOUNDERS)]
+        ledgers.checks_of(GROUP)
+    assert ledgers.checks_of(GROUP, FOUNDERS).memberships == [(START, FOUNDERS)]
 
 
 def test_second_vote_in_a_term_after_a_restart() -> None:
@@ -177,7 +181,7 @@ def test_second_vote_in_a_term_after_a_restart() -> None:
         disk.durable.hard_states[GROUP] = HardState(Term(4), ReplicaId(candidate))
         message = Message(MessageKind.VOTE_REPLY, ReplicaId(1), ReplicaId(candidate), Term(4))
         if candidate == 3:
-            found.started(ReplicaId(1))
+            found.on_started(ReplicaId(1))
             with pytest.raises(InvariantViolation, match="votes twice"):
                 found.sent(message, disk.durable, disk.live, settled=True)
         else:
@@ -186,29 +190,29 @@ def test_second_vote_in_a_term_after_a_restart() -> None:
 
 def test_state_that_differs_at_one_applied_index() -> None:
     found = checks()
-    found.flushed(Index(5), 77)
-    found.flushed(Index(6), 78)
+    found.check_state_hash(Index(5), 77)
+    found.check_state_hash(Index(6), 78)
     with pytest.raises(InvariantViolation, match="differ in their state at applied index 5"):
-        found.flushed(Index(5), 79)
+        found.check_state_hash(Index(5), 79)
 
 
 def test_session_that_returns_after_its_end() -> None:
     found = SessionChecks(GROUP)
     one, other = ReplicaId(1), ReplicaId(2)
-    found.observed(one, Index(5), [3, 4])
-    found.observed(one, Index(8), [4])
-    found.observed(other, Index(7), [3, 4])
+    found.check_sessions(one, Index(5), [3, 4])
+    found.check_sessions(one, Index(8), [4])
+    found.check_sessions(other, Index(7), [3, 4])
     with pytest.raises(InvariantViolation, match="session 3 is back"):
-        found.observed(other, Index(9), [3])
+        found.check_sessions(other, Index(9), [3])
 
 
 def test_session_missing_on_a_replica_that_restarts_from_an_older_state_is_no_return() -> None:
     found = SessionChecks(GROUP)
-    found.observed(ReplicaId(1), Index(5), [3])
-    found.started(ReplicaId(1))
-    found.observed(ReplicaId(1), Index(2), [])
-    found.observed(ReplicaId(1), Index(5), [3])
-    found.observed(ReplicaId(1), Index(9), [])
+    found.check_sessions(ReplicaId(1), Index(5), [3])
+    found.on_started(ReplicaId(1))
+    found.check_sessions(ReplicaId(1), Index(2), [])
+    found.check_sessions(ReplicaId(1), Index(5), [3])
+    found.check_sessions(ReplicaId(1), Index(9), [])
 
 
 def test_memberships_whose_majorities_may_have_no_voter_in_common() -> None:

@@ -41,7 +41,7 @@ def pair(weather: Weather, seed: int = 1) -> tuple[Heap, Network[str], Recorder,
     for end in ends:
         network.attach(end)
     heap.run_until(1000)
-    assert network.connected(ONE, TWO)
+    assert network.is_connected(ONE, TWO)
     return heap, network, *ends
 
 
@@ -90,7 +90,7 @@ def test_long_block_breaks_the_connection_at_both_ends_and_it_returns_after_heal
     assert not network.send(one, TWO, ["lost"])
     network.heal()
     heap.run_until(heap.now_ms + 1000)
-    assert network.connected(ONE, TWO)
+    assert network.is_connected(ONE, TWO)
     assert two.heard == []
 
 

@@ -9,7 +9,7 @@ from quorate.bench.verify.world.operator import Operator
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.replica.system.levels import Levels
-from quorate.shards.replica.system.records import admit_record, member_record, place_record
+from quorate.shards.replica.system.records import admit_record, member_record, placement_record
 from quorate.shards.replica.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.cluster_state import Cluster
 
@@ -86,7 +86,7 @@ def test_a_lost_node_is_replaced_though_a_replica_was_still_moving_to_it() -> No
     present = cluster.state.placements[GROUP]
     leaving = present[0]._replace(role=ReplicaRole.LEAVING)
     moving = (*present[1:], PlacedReplica(ReplicaId(0), NodeId(4)), leaving)
-    cluster.system.apply(place_record(GROUP, present, moving))
+    cluster.system.apply(placement_record(GROUP, present, moving))
     cluster.operator.change("lose", 3)
     assert cluster.heap.run_until(5000, lambda: bool(cluster.retired))
     cluster.heap.run_until(10_000)

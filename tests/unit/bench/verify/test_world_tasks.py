@@ -27,7 +27,7 @@ class FreeProcess:
     def track(self, task: Task[Any]) -> None:
         self.tasks.append(task)
 
-    def at_once(self, action: Callable[[], None]) -> None:
+    def run_batched(self, action: Callable[[], None]) -> None:
         action()
 
 

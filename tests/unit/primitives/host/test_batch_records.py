@@ -19,7 +19,6 @@ from quorate.primitives.wire.records import (
     CommandBatch,
     Kind,
     Type,
-    command_head,
     count_answers,
     decode_batch,
     decode_command,
@@ -29,6 +28,7 @@ from quorate.primitives.wire.records import (
     encode_batch_answer,
     encode_batch_ok,
     encode_command,
+    encode_command_head,
     join_batch,
 )
 from quorate.router.wire.frames import HEADER_BYTES, AnswerReader, encode_answers
@@ -119,7 +119,7 @@ def test_sizes_of_a_batch_that_do_not_add_up_are_refused() -> None:
 
 def test_sizes_that_add_up_and_cut_arguments_elsewhere_are_refused_or_read_as_they_say() -> None:
     one, other = pack([b"abc"]), pack([b"d"])
-    head = command_head(*BATCH[:4])
+    head = encode_command_head(*BATCH[:4])
     data = join_batch(head, *BATCH[4:-2], [one, other], [b"", b""])
     at = COMMAND_HEADER.size + 16
     moved = changed(data, at, struct.pack(">HH", len(one) + 1, len(other) - 1))
@@ -130,7 +130,7 @@ def test_sizes_that_add_up_and_cut_arguments_elsewhere_are_refused_or_read_as_th
 def test_arguments_over_their_bound_are_refused() -> None:
     with pytest.raises(TooLarge):
         encode_batch(of(2)._replace(args=[[1], [b"a" * ARGUMENT_BYTES_MAX]]))
-    head = command_head(*BATCH[:4])
+    head = encode_command_head(*BATCH[:4])
     large = pack([b"a" * ARGUMENT_BYTES_MAX])
     with pytest.raises(BadRecord, match="large"):
         decode_batch(join_batch(head, *BATCH[4:-2], [pack([1]), large], [b"", b""]))
@@ -140,7 +140,7 @@ def test_arguments_over_their_bound_are_refused() -> None:
 
 @pytest.mark.parametrize("bad", [b"", b"\x01", b"\x81", b"\x80\x80", b"\xa0", b"\x9f\xff", b"\x81\xc0\x60"])
 def test_arguments_that_are_no_envelope_spoil_the_batch(bad: bytes) -> None:
-    data = join_batch(command_head(*BATCH[:4]), *BATCH[4:-2], [pack([1]), bad], [b"", b""])
+    data = join_batch(encode_command_head(*BATCH[:4]), *BATCH[4:-2], [pack([1]), bad], [b"", b""])
     with pytest.raises(BadRecord, match="not a batch"):
         decode_record(data)
 

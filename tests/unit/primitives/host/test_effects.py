@@ -11,7 +11,7 @@ import pytest
 import quorate
 from quorate.primitives.errors import Code
 from quorate.primitives.host.effects.records import PART_KEYS, MachineOp
-from quorate.primitives.host.effects.runner import CALLS_A_ROUND
+from quorate.primitives.host.effects.runner import CALLS_PER_ROUND
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
@@ -271,7 +271,7 @@ def test_a_batch_with_large_answers_leaves_other_calls_valid(pair):
 
 
 def test_a_round_runs_a_bounded_number_of_calls(pair):
-    assert pair.propose(*[pair.call(pair.ann, "add") for _ in range(CALLS_A_ROUND + 1)]) == CALLS_A_ROUND
+    assert pair.propose(*[pair.call(pair.ann, "add") for _ in range(CALLS_PER_ROUND + 1)]) == CALLS_PER_ROUND
 
 
 def has_parts(group):

@@ -94,12 +94,12 @@ def test_group_0_remembers_the_level_of_entries_that_carry_none() -> None:
 def test_a_node_notes_the_level_of_entries_before_it_stores_them() -> None:
     noted: list[int] = []
     levels = Levels(4, 4, noted.append)
-    assert levels.of_entries == 0
-    levels.heard(4)
-    levels.heard(5)
-    levels.heard(5)
+    assert levels.entry_level == 0
+    levels.on_entry_level(4)
+    levels.on_entry_level(5)
+    levels.on_entry_level(5)
     assert noted == [5]
-    assert levels.of_entries == 5
+    assert levels.entry_level == 5
 
 
 def test_slots_bring_the_level_of_their_rows_to_a_group_whose_leader_does_not_know_it_yet() -> None:

@@ -69,7 +69,7 @@ class Stage:
         """The stored bytes."""
         query = Query(SLOT, 1, self.map, 0, Map.TYPE, mapops.QueryOp.GET, 0, 0, [key], b"")
         (answer,) = self.node.ask([encode_query(query)])
-        return answer[comparing.ENTRY_AT :]
+        return answer[comparing.VALUE_OFFSET :]
 
     def replace(self, expected: Any, new: bytes = NEW, key: bytes = KEY) -> bytes:
         """The record by which an older client compares and sets the entry."""
@@ -173,8 +173,8 @@ def test_commands_wait_until_former_leaders_entries_are_applied(stage: Stage) ->
     put = stage.record(Map.TYPE, stage.map, mapops.Op.PUT, [KEY], encode_value(HELD))
     stage.node.engine.client_frame(1, FrameKind.OPS, encode_requests([(99, GROUP, put)])[HEADER_BYTES:])
     stage.node.round()
-    driver.leadership.inherited = driver.applying.applied
-    assert driver.log.last_index() == driver.leadership.inherited + 1
+    driver.leadership.last_inherited = driver.applying.applied
+    assert driver.log.last_index() == driver.leadership.last_inherited + 1
     records = [stage.replace(HELD), stage.record(Map.TYPE, stage.map, mapops.Op.PUT, [b"\x03l"], NEW)]
     answers = [*stage.node.ask(records), *stage.node.ask([])]
     assert [decode_answer(answer).code for answer in answers] == [Code.OK] * 3
@@ -198,7 +198,7 @@ def test_comparisons_in_one_round_are_limited_in_bytes(stage: Stage, monkeypatch
     keys = [encode_key(number) for number in range(3)]
     for key in keys:
         stage.put(HELD, key)
-    monkeypatch.setattr(comparing, "COMPARED_BYTES_A_ROUND", 2 * len(in_order(HELD)))
+    monkeypatch.setattr(comparing, "COMPARED_BYTES_PER_ROUND", 2 * len(in_order(HELD)))
     answers = stage.node.ask([stage.replace(HELD, key=key) for key in keys])
     assert [decode_answer(answer).code for answer in answers] == [Code.OK, Code.OK, Code.CONDITION]
     assert stage.ask(stage.replace(HELD, key=keys[2])) == Code.OK

@@ -11,7 +11,7 @@ from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.partitions.draining import CHECK_MS, TIMEOUTS_WAITED
-from quorate.primitives.host.partitions.idling import NAMES_A_SLICE
+from quorate.primitives.host.partitions.idling import NAMES_PER_SLICE
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.election import machine as election_machine
 from quorate.primitives.types.lock import machine as lock_machine
@@ -19,7 +19,7 @@ from quorate.primitives.types.map import machine as map_machine
 from quorate.primitives.types.read_write_lock import machine as read_write_lock_machine
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId
-from quorate.primitives.wire.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, IDLE_CHECK_INTERVAL_MS, LOCK_IDLE_MS
 from quorate.primitives.wire.records import U64, Answer, Marker, SessionOp, Type, encode_entry, encode_marker
 from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, Session, create
 
@@ -73,10 +73,10 @@ class Named:
 
 
 def knows(group: Group, primitive: PrimitiveId) -> bool:
-    return group.applier.knows(primitive.slot, primitive, 0)
+    return group.applier.has_partition(primitive.slot, primitive, 0)
 
 
-def pass_time(group: Group, ms: int, step_ms: int = LOOK_MS) -> None:
+def pass_time(group: Group, ms: int, step_ms: int = IDLE_CHECK_INTERVAL_MS) -> None:
     for _ in range(ms // step_ms):
         group.advance(step_ms)
 
@@ -98,7 +98,7 @@ def test_idle_primitives_leave_no_row_and_their_tokens_grow(type: int) -> None:
         one.give()
     who.expire()
     group.settle()
-    pass_time(group, HISTORY_AGE_MS + 2 * LOOK_MS)
+    pass_time(group, HISTORY_AGE_MS + 2 * IDLE_CHECK_INTERVAL_MS)
     assert group.state().keys() == before
     assert Named(Session(group), type, "order-0").take().token > used[-1].token
 
@@ -108,13 +108,13 @@ def test_a_lock_stays_while_it_is_used_and_costs_no_timer_while_it_is_held(type:
     group = Group()
     lock = Named(Session(group), type)
     for _ in range(4):
-        pass_time(group, LOOK_MS + LOCK_IDLE_MS - 10_000, 10_000)
+        pass_time(group, IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS - 10_000, 10_000)
         lock.take().give()
     lock.take()
-    pass_time(group, 2 * LOOK_MS)
+    pass_time(group, 2 * IDLE_CHECK_INTERVAL_MS)
     assert group.applier.next_deadline_ms is None
     lock.give()
-    pass_time(group, LOOK_MS + LOCK_IDLE_MS)
+    pass_time(group, IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS)
     assert not knows(group, lock.id)
     assert lock.take().answer == Answer(Code.UNKNOWN_PRIMITIVE, group.applier.revision, b"")
     assert group.open(lock.id, type, slot=lock.slot).code == Code.UNKNOWN_PRIMITIVE
@@ -123,12 +123,12 @@ def test_a_lock_stays_while_it_is_used_and_costs_no_timer_while_it_is_held(type:
 def test_locks_of_former_levels_go_once_the_level_is_raised() -> None:
     group = at_level_7()
     who = Session(group)
-    idle = [Named(who, LOCK, f"order-{number}") for number in range(NAMES_A_SLICE + 1)]
+    idle = [Named(who, LOCK, f"order-{number}") for number in range(NAMES_PER_SLICE + 1)]
     kept = [Named(who, LOCK).take(), Named(who, MAP, "map")]
     assert group.applier.next_deadline_ms is None
     group.applier.apply(encode_entry(group.now_ms, [encode_marker(Marker(b""))], LEVEL_OF_HOLDS))
     group.settle()
-    pass_time(group, LOOK_MS + LOCK_IDLE_MS)
+    pass_time(group, IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS)
     assert [one for one in idle + kept if knows(group, one.id)] == kept
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.lock.machine import Op as LockOp
@@ -57,7 +57,7 @@ class Pair:
         self.first = self.register()
         args, body = create_arguments("", "lock", LockMachine.TYPE, 0, None)
         created = self.send(self.first, 1, CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body)
-        self.lock = PrimitiveId(0, decode_found(created.result).revision)
+        self.lock = PrimitiveId(0, decode_catalog_entry(created.result).revision)
         self.granted = self.acquire(self.first, 2)
 
     @property
@@ -73,7 +73,7 @@ class Pair:
         for replica in group.replicas:
             table = replica.applier.session_table
             scanned = [session for session in table.alive.values() if session.id == ME]
-            assert not table.moved or table.of(ME) == scanned, "the index of sessions by id is wrong"
+            assert not table.moved or table.find_by_id(ME) == scanned, "the index of sessions by id is wrong"
         self.deferred += first.deferred
         if group.applier.next_deadline_ms == 0:
             self.apply(encode_fire(Fire(10)), group)
@@ -124,7 +124,7 @@ class Pair:
         while not export.is_complete:
             if (body := export.stage(1000)) is not None:
                 log(target, MoveStep.STAGE, export.chunks - 1, body)
-        log(target, MoveStep.ACTIVATE, export.chunks, export.activation())
+        log(target, MoveStep.ACTIVATE, export.chunks, export.encode_activation())
         log(source, MoveStep.RELEASE, self.epoch + 1)
         self.epoch += 1
 

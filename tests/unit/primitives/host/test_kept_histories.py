@@ -42,7 +42,7 @@ class Keeper(Machine):
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
         if op == Op.FORGET:
-            ctx.forget(args[0], keeps_last=args[1])
+            ctx.trim_history(args[0], keeps_last=args[1])
             return OK
         first = ctx.table(0).get(_LAST)
         for _ in range(args[0]):

@@ -52,7 +52,7 @@ class Walk:
         if not random.randrange(12):
             replica.restart()
             if replica is group.replicas[0]:
-                group.applier.arrived.clear()
+                group.applier.arrived_sessions.clear()
                 for move in world.moves:
                     if world.groups[move.source] is group:
                         move.export = None

@@ -173,7 +173,7 @@ def test_only_the_attempt_that_is_staged_activates() -> None:
     made = world()
     move = staged(made)
     export = made.export(move)
-    body = export.activation()
+    body = export.encode_activation()
     assert made.log(move, MoveStep.ACTIVATE, export.chunks, body, attempt=move.attempt - 1) == Code.CONDITION
     assert made.log(move, MoveStep.ACTIVATE, export.chunks - 1, body) == Code.CONDITION
     assert made.log(move, MoveStep.ACTIVATE, export.chunks, b"\0" + body[1:]) == Code.CONDITION
@@ -189,7 +189,7 @@ def test_an_activated_move_cannot_be_refused_and_activates_once() -> None:
     made.activate(move)
     sessions = len(made.groups[1].applier.sessions)
     assert made.log(move, MoveStep.REFUSE, attempt=1 << 62) == Code.CONDITION
-    assert made.log(move, MoveStep.ACTIVATE, export.chunks, export.activation()) == Code.OK
+    assert made.log(move, MoveStep.ACTIVATE, export.chunks, export.encode_activation()) == Code.OK
     assert made.log(move, MoveStep.STAGE, 0, move.bodies[0], attempt=1 << 62) == Code.CONDITION
     assert progress(made, move).state == MoveState.ACTIVATED
     assert len(made.groups[1].applier.sessions) == sessions
@@ -202,7 +202,7 @@ def test_a_refused_attempt_never_activates() -> None:
     assert made.log(move, MoveStep.REFUSE) == Code.OK
     assert progress(made, move) == (MoveState.REFUSED, move.attempt, 0)
     assert made.log(move, MoveStep.STAGE, 0, move.bodies[0]) == Code.CONDITION
-    assert made.log(move, MoveStep.ACTIVATE, export.chunks, export.activation()) == Code.CONDITION
+    assert made.log(move, MoveStep.ACTIVATE, export.chunks, export.encode_activation()) == Code.CONDITION
     assert made.log(move, MoveStep.STAGE, 0, move.bodies[0], attempt=move.attempt + 1) == Code.OK
 
 
@@ -249,25 +249,25 @@ def test_keepalives_of_sessions_with_rows_in_slots_that_left_need_a_newer_map() 
     made = world()
     number = made.clients[1].own[0]
     source = made.groups[0]
-    assert source.applier.left_at(number) == 0
+    assert source.applier.required_map_version(number) == 0
     move = staged(made)
-    assert source.applier.left_at(number) == FROZEN
+    assert source.applier.required_map_version(number) == FROZEN
     made.activate(move)
-    assert source.applier.left_at(number) == FROZEN
-    assert source.applier.awaited_map(number) == [0, 0, 1], "slot 0, with its epoch"
+    assert source.applier.required_map_version(number) == FROZEN
+    assert source.applier.describe_required_map(number) == [0, 0, 1], "slot 0, with its epoch"
     made.release(move)
     for replica in source.replicas:
         replica.flush()
         replica.restart()
-        assert replica.applier.left_at(number) == 7
-        assert replica.applier.awaited_map(number) == [7]
+        assert replica.applier.required_map_version(number) == 7
+        assert replica.applier.describe_required_map(number) == [7]
     numbering = made.clients[1].numberings[0]
     target = made.groups[1].applier
-    inherited = target.registration_in(0, numbering.session_id, numbering.number)
+    inherited = target.find_session_number(0, numbering.session_id, numbering.number)
     assert inherited
-    assert inherited in [info.number for info in target.arrived]
-    assert target.registration_in(GROUP_SLOT, numbering.session_id, numbering.number) != inherited
-    assert source.applier.registration_in(0, numbering.session_id, numbering.number) is None
+    assert inherited in [info.number for info in target.arrived_sessions]
+    assert target.find_session_number(GROUP_SLOT, numbering.session_id, numbering.number) != inherited
+    assert source.applier.find_session_number(0, numbering.session_id, numbering.number) is None
 
 
 def test_revisions_and_log_time_go_on_in_the_target() -> None:
@@ -333,7 +333,7 @@ def test_a_number_means_one_numbering_in_a_slot(follows: bool) -> None:
     if follows:
         assert noop(1, 2, 2) == Code.OK  # again
         assert noop(1, 2, 3) == Code.OK
-        inherited = appliers[1].registration_in(0, b"c" * 16, 1)
+        inherited = appliers[1].find_session_number(0, b"c" * 16, 1)
         assert inherited
         assert inherited != 1
         apply(1, encode_expire(Expire(b"c" * 16, inherited)))
@@ -346,7 +346,7 @@ def test_slots_are_activated_only_on_written_state() -> None:
     made = world()
     move = staged(made)
     export = made.export(move)
-    record = Move(MoveStep.ACTIVATE, move.id, move.attempt, export.chunks, export.activation())
+    record = Move(MoveStep.ACTIVATE, move.id, move.attempt, export.chunks, export.encode_activation())
     with pytest.raises(InvariantViolation, match="not flushed"):
         made.groups[1].applier.apply(encode_entry(9000, [encode_move(record)]))
 
@@ -361,7 +361,7 @@ def test_closing_a_session_closes_what_came_with_slots() -> None:
     numbers = applier.inspection.sessions_of(client.session_id)
     assert len(numbers) == 2
     made.apply(1, encode_close(Close(client.session_id, numbers[1])))
-    assert applier.session_table.closing() == numbers
+    assert applier.session_table.list_closing() == numbers
 
 
 def test_inspection_counts_the_calls_that_wait_in_a_moved_slot() -> None:
@@ -369,7 +369,7 @@ def test_inspection_counts_the_calls_that_wait_in_a_moved_slot() -> None:
     made.activate(staged(made))
     inspection = made.groups[1].applier.inspection
     [number] = inspection.sessions_of(made.clients[2].session_id)
-    assert inspection.waiting(number) == 1
+    assert inspection.count_waiting(number) == 1
 
 
 def test_inspection_finds_the_primitive_of_a_call_that_waits_in_a_moved_slot() -> None:
@@ -377,7 +377,7 @@ def test_inspection_finds_the_primitive_of_a_call_that_waits_in_a_moved_slot() -
     made.activate(staged(made))
     inspection = made.groups[1].applier.inspection
     [number] = inspection.sessions_of(made.clients[2].session_id)
-    assert len(list(inspection.awaited([(number, 0, 1)]))) == 1
+    assert len(list(inspection.iter_awaited_ids([(number, 0, 1)]))) == 1
 
 
 def test_malformed_steps_change_nothing() -> None:

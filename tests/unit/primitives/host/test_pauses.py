@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, node_record
+from quorate.primitives.wire.attempt_records import NodeOp, attempt_id, encode_node_record
 from tests.helpers.local_group import EPOCH
 from tests.helpers.two_phase_stage import Stage
 
@@ -17,12 +17,12 @@ def test_nothing_is_decided_or_forgotten_until_the_last_pause_ends():
         committed = stage.catalog(CatalogOp.COMMIT, [1, EPOCH, 1, 0], [add])
         return committed.code, stage.node(NodeOp.FORGET, body=attempt_id(stage.alice.id, 1)).code
 
-    group.one(node_record(NodeOp.PAUSE, [b"dies", 100]))
-    group.one(node_record(NodeOp.PAUSE, [b"lives", 1000]))
+    group.one(encode_node_record(NodeOp.PAUSE, [b"dies", 100]))
+    group.one(encode_node_record(NodeOp.PAUSE, [b"lives", 1000]))
     group.reload()
     group.advance(200)
-    assert group.one(node_record(NodeOp.RESUME, [b"dies"])).code == Code.CONDITION
+    assert group.one(encode_node_record(NodeOp.RESUME, [b"dies"])).code == Code.CONDITION
     assert commit_and_forget() == (Code.OUT_OF_ORDER, Code.CONDITION)
     assert stage.send(add).code == Code.OK
-    assert group.one(node_record(NodeOp.RESUME, [b"lives"])).code == Code.OK
+    assert group.one(encode_node_record(NodeOp.RESUME, [b"lives"])).code == Code.OK
     assert commit_and_forget() == (Code.OK, Code.OK)

@@ -134,13 +134,13 @@ def test_a_command_for_another_type_is_refused_and_uses_its_number() -> None:
 def test_a_partition_opens_once_and_its_machine_begins() -> None:
     group, _, _ = probed()
     primitive = PrimitiveId(SlotId(3), Revision(50))
-    assert not group.applier.knows(SLOT, primitive, 4)
+    assert not group.applier.has_partition(SLOT, primitive, 4)
     for _ in range(2):
         assert group.open(primitive, PROBE, 4).code == Code.OK
-    assert group.applier.knows(SLOT, primitive, 4)
-    assert not group.applier.knows(SLOT, primitive, 5)
+    assert group.applier.has_partition(SLOT, primitive, 4)
+    assert not group.applier.has_partition(SLOT, primitive, 5)
     group.reload()
-    assert group.applier.knows(SLOT, primitive, 4)
+    assert group.applier.has_partition(SLOT, primitive, 4)
     assert group.ask(primitive, Op.GET, [b"opened"], type=PROBE, partition=4).result == b"4"
 
 
@@ -152,7 +152,7 @@ def test_an_open_is_refused_after_a_deletion_in_the_slot_since_it_was_asked() ->
     group.reload()
     primitive = PrimitiveId(SlotId(3), Revision(50))
     assert group.open(primitive, PROBE, asked=deleted - 1).code == Code.UNKNOWN_PRIMITIVE
-    assert not group.applier.knows(SLOT, primitive, 0)
+    assert not group.applier.has_partition(SLOT, primitive, 0)
     assert group.open(primitive, PROBE, asked=deleted).code == Code.OK
 
 
@@ -164,17 +164,17 @@ def test_opens_of_no_use_are_refused() -> None:
     assert group.open(PrimitiveId(GROUP_SLOT, Revision(1)), PROBE).code == Code.BAD_REQUEST
     assert group.open(primitive, PROBE, slot=8).code == Code.WRONG_SLOT
     assert group.open(primitive, PROBE, config=b"raise").code == Code.MACHINE_FAILED
-    assert not group.applier.knows(SLOT, primitive, 0)
+    assert not group.applier.has_partition(SLOT, primitive, 0)
     assert group.open(primitive, PROBE).code == Code.OK
     assert group.open(primitive, 99).code == Code.TYPE_MISMATCH
 
 
 def test_every_owned_slot_has_a_catalog_and_the_group_has_one_for_listings() -> None:
     group, _, _ = probed()
-    assert group.applier.knows(SLOT, CATALOG_ID, 0)
-    assert not group.applier.knows(SLOT, CATALOG_ID, 1)
-    assert group.applier.knows(GROUP_SLOT, CATALOG_ID, 0)
-    assert not group.applier.knows(GROUP_SLOT, CATALOG_ID, 1)
+    assert group.applier.has_partition(SLOT, CATALOG_ID, 0)
+    assert not group.applier.has_partition(SLOT, CATALOG_ID, 1)
+    assert group.applier.has_partition(GROUP_SLOT, CATALOG_ID, 0)
+    assert not group.applier.has_partition(GROUP_SLOT, CATALOG_ID, 1)
 
 
 class System(Machine):

@@ -7,8 +7,13 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, Found, create_arguments, decode_found
-from quorate.primitives.registry import TYPES, handle, machines, names
+from quorate.primitives.host.partitions.catalog import (
+    CatalogEntry,
+    CatalogOp,
+    create_arguments,
+    decode_catalog_entry,
+)
+from quorate.primitives.registry import TYPES, load_handle_class, machines, names_by_number
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
 from quorate.primitives.wire.records import (
@@ -52,7 +57,7 @@ def _group() -> tuple[Group, Client]:
 def test_an_id_is_the_names_slot_and_the_revision_of_the_creation() -> None:
     group, who = _group()
     answer = _create(group, who, "", "a", PROBE, 0)
-    assert decode_found(answer.result) == Found(answer.revision, PROBE, 0, b"")
+    assert decode_catalog_entry(answer.result) == CatalogEntry(answer.revision, PROBE, 0, b"")
 
 
 @pytest.mark.parametrize("config", [None, b"asked"])
@@ -83,16 +88,19 @@ def test_another_type_or_configuration_is_an_error_and_changes_nothing() -> None
 
 def test_without_a_number_a_primitive_gets_the_usual_partitions() -> None:
     group, who = _group()
-    assert decode_found(_create(group, who, "", "a", PROBE, None).result).partitions == PARTITIONS_DEFAULT
+    assert (
+        decode_catalog_entry(_create(group, who, "", "a", PROBE, None).result).partitions
+        == PARTITIONS_DEFAULT
+    )
 
 
 def test_only_a_pinned_primitive_is_created_with_its_name() -> None:
     group, who = _group()
     pinned = PrimitiveId(SLOT, _create(group, who, "", "pinned", PROBE, 0).revision)
     spread = PrimitiveId(SLOT, _create(group, who, "", "spread", PROBE, 4).revision)
-    assert group.applier.knows(SLOT, pinned, 0)
-    assert not group.applier.knows(SLOT, pinned, 1)
-    assert not group.applier.knows(SLOT, spread, 0)
+    assert group.applier.has_partition(SLOT, pinned, 0)
+    assert not group.applier.has_partition(SLOT, pinned, 1)
+    assert not group.applier.has_partition(SLOT, spread, 0)
     assert group.ask(pinned, Op.GET, [b"opened"], type=PROBE).result == b"0"
 
 
@@ -101,7 +109,7 @@ def test_a_creation_whose_machine_fails_leaves_no_name() -> None:
     answer = _create(group, who, "", "a", PROBE, 0, config=b"raise")
     assert answer.code == Code.MACHINE_FAILED
     assert _ask(group, CatalogOp.LOOKUP, "", "a").code == Code.CONDITION
-    assert not group.applier.knows(SLOT, PrimitiveId(SLOT, answer.revision), 0)
+    assert not group.applier.has_partition(SLOT, PrimitiveId(SLOT, answer.revision), 0)
     assert _create(group, who, "", "a", PROBE, 0).code == Code.OK
 
 
@@ -161,10 +169,10 @@ def test_questions_that_make_no_sense_are_refused() -> None:
 
 def test_handle_and_machine_of_a_type_agree_on_number_and_name() -> None:
     built = machines()
-    assert set(names()) | {Type.CATALOG} == set(built)
+    assert set(names_by_number()) | {Type.CATALOG} == set(built)
     for entry in TYPES:
-        machine = built[handle(entry.name).TYPE]
-        assert machine.NAME == handle(entry.name).NAME == entry.name
+        machine = built[load_handle_class(entry.name).TYPE]
+        assert machine.NAME == load_handle_class(entry.name).NAME == entry.name
         assert machine.TYPE > Type.SYSTEM
 
 
@@ -191,7 +199,7 @@ def test_a_failing_machine_blocks_neither_the_name_nor_other_waiters() -> None:
     again = group.one(encode_finish_deletion(FinishDeletion(SlotId(SLOT), primitive.revision)))
     assert again is not None
     assert again.code == Code.OK
-    made = decode_found(group.deferred[who.number, SLOT, deletion + 3].result)
+    made = decode_catalog_entry(group.deferred[who.number, SLOT, deletion + 3].result)
     group.flush()
     group.reload()
     assert group.create(who, "wide", Probe.TYPE).revision == made.revision

@@ -157,7 +157,7 @@ def test_a_long_answer_is_in_memory_until_it_is_written() -> None:
     dedup.last = 1
     dedup.flush(rows)
     for kept in (dedup, decode_dedup(rows, 5, 3)):
-        assert not any(answer for answer, _ in kept._single.values())
+        assert not any(answer for answer, _ in kept._single_answers.values())
         reads = rows.reads
         assert kept.find(1) == (LONG, TARGET)
         assert rows.reads == reads + 1

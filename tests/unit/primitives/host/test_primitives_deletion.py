@@ -8,8 +8,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import (
     DELETING_WAITERS_MAX,
     CatalogOp,
-    decode_found,
-    decode_listed,
+    decode_catalog_entry,
+    decode_listing_page,
 )
 from quorate.primitives.host.partitions.deleting import RETRY_MS
 from quorate.primitives.host.rows.layout import HOST_ID, TARGET, HostTable, host_prefix
@@ -97,7 +97,7 @@ def test_a_pinned_primitive_is_deleted_with_its_name_and_contents() -> None:
     assert who.answers[slot, at].code == Code.OK
     assert put(who, slot, primitive, 0, "late").code == Code.UNKNOWN_PRIMITIVE
     assert lookup(group, "few").code == Code.CONDITION
-    assert decode_listed(listed(group).result) == ([], "")
+    assert decode_listing_page(listed(group).result) == ([], "")
     group.settle()
     assert rows_of(group, slot, primitive, 0) == []
     assert who.answers[slot, delete(who, "few", Map.TYPE)].code == Code.CONDITION
@@ -145,7 +145,7 @@ def test_a_name_is_free_once_each_partition_is_deleted_and_the_caller_hears_it_t
         assert put(who, place("wide", partition), primitive, partition, "k").code == Code.OK
     first, second = delete(who, "wide", Map.TYPE), delete(other, "wide", Map.TYPE)
     assert (slot, first) not in who.answers
-    found = decode_found(lookup(group, "wide").result)
+    found = decode_catalog_entry(lookup(group, "wide").result)
     assert found.deleting
     assert found.partitions == 3
     by_id = group.query(slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LOOKUP_ID, [primitive.revision])
@@ -162,14 +162,14 @@ def test_a_name_is_free_once_each_partition_is_deleted_and_the_caller_hears_it_t
     group.apply(encode_finish_deletion(FinishDeletion(slot, primitive.revision)))
     assert who.answers[slot, first].code == Code.OK
     assert other.answers[slot, second].code == Code.CONDITION
-    made = decode_found(third.answers[slot, creation].result)
+    made = decode_catalog_entry(third.answers[slot, creation].result)
     assert (made.type, made.deleting) == (Counter.TYPE, False)
     assert made.revision > primitive.revision
     group.settle()
     for partition in range(3):
         assert rows_of(group, place("wide", partition), primitive, partition) == []
     group.apply(encode_finish_deletion(FinishDeletion(slot, primitive.revision)))
-    assert decode_found(lookup(group, "wide").result) == made, "a repeated end does nothing"
+    assert decode_catalog_entry(lookup(group, "wide").result) == made, "a repeated end does nothing"
 
 
 def test_the_leader_is_reminded_of_a_deletion_until_it_is_finished() -> None:
@@ -289,13 +289,13 @@ def test_names_of_a_group_are_listed_in_pages_by_prefix_and_type() -> None:
     seen: list[str] = []
     after, calls = "", 0
     while calls == 0 or after:
-        page, after = decode_listed(listed(group, "b/", after, 2).result)
+        page, after = decode_listing_page(listed(group, "b/", after, 2).result)
         assert len(page) <= 2
         seen += [found.name for found in page]
         calls += 1
     assert seen == ["b/1", "b/2", "b/3", "b/c"]
-    everything, _ = decode_listed(listed(group).result)
+    everything, _ = decode_listing_page(listed(group).result)
     assert [found.name for found in everything] == ["a", "b/1", "b/2", "b/3", "b/c", "c"]
-    counters, _ = decode_listed(listed(group, type=Counter.TYPE).result)
+    counters, _ = decode_listing_page(listed(group, type=Counter.TYPE).result)
     assert counters == [("b/c", slot, primitive.revision, Counter.TYPE, 4)]
     assert listed(group, limit=0).code == Code.BAD_REQUEST

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.applier import Applied, ApplierLimits
+from quorate.primitives.host.applier import ApplierLimits, ApplyResult
 from quorate.primitives.host.partitions.history import HistoryLimits
 from quorate.primitives.registry import machines
 from quorate.primitives.types.counter.machine import CounterMachine, QueryOp
@@ -158,9 +158,9 @@ def _settle_numbers(script: Script, drive: Group, step: Any, answers: list[Answe
         script.whos[step[1]].last[step[2]] -= 1
 
 
-def _run(steps: list[Any], *, disturbed: bool) -> tuple[list[Applied], dict[bytes, bytes]]:
+def _run(steps: list[Any], *, disturbed: bool) -> tuple[list[ApplyResult], dict[bytes, bytes]]:
     drive, script, probes = _start()
-    history: list[Applied] = []
+    history: list[ApplyResult] = []
     for step in steps:
         if step[0] in ("flush", "reload"):
             if disturbed and step[0] == "flush":

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from sortedcontainers import SortedDict
 
 from quorate.primitives.host.partitions.history import HISTORY_LIMITS, Histories, History
-from quorate.primitives.host.rows.layout import after, table_prefix
+from quorate.primitives.host.rows.layout import prefix_end, table_prefix
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.replicated.machine import RowsExceeded
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
@@ -48,7 +48,7 @@ def _model_scan(model: Any, start: bytes, end: bytes | None, reverse: bool) -> l
 def test_a_table_is_a_sorted_dict_with_a_savepoint(steps: list[Any]) -> None:
     rows = MemoryRows()
     rows.put(PREFIX[:-1] + b"\xfe" + b"a", b"before")
-    rows.put(after(PREFIX) or b"", b"behind")
+    rows.put(prefix_end(PREFIX) or b"", b"behind")
     tables = _tables(rows)
     table = tables.table(PREFIX)
     model: SortedDict[bytes, bytes] = SortedDict()
@@ -88,7 +88,7 @@ _MARKS = [b"%02d" % number for number in range(20)]
 def test_a_sweep_removes_its_rows_and_keeps_the_others(data: st.DataObject) -> None:
     rows = MemoryRows()
     rows.put(PREFIX[:-1] + b"\xfe" + b"05", b"before")
-    rows.put((after(PREFIX) or b"") + b"05", b"behind")
+    rows.put((prefix_end(PREFIX) or b"") + b"05", b"behind")
     tables = _tables(rows, cache=data.draw(st.sampled_from([1000, 1 << 20])))
     table = tables.host_table(PREFIX)
     model: SortedDict[bytes, bytes] = SortedDict()
@@ -107,7 +107,7 @@ def test_a_sweep_removes_its_rows_and_keeps_the_others(data: st.DataObject) -> N
             continue
         tables.begin()
         table.sweep(gone, {mark: row for mark, row in kept.items() if min(gone) < mark < max(gone)})
-        assert tables.written() == len(gone)
+        assert tables.rows_written() == len(gone)
         for mark in gone:
             del model[mark]
         if model and data.draw(st.booleans()):
@@ -117,7 +117,7 @@ def test_a_sweep_removes_its_rows_and_keeps_the_others(data: st.DataObject) -> N
         if data.draw(st.booleans()):
             tables.flush(rows)
         assert [table.get(mark) for mark in _MARKS] == [model.get(mark) for mark in _MARKS]
-        assert list(table.scan()) == list(table.appended(b"")) == list(model.items())
+        assert list(table.scan()) == list(table.scan_appended(b"")) == list(model.items())
     tables.flush(rows)
     assert [table.get(mark) for mark in _MARKS] == [model.get(mark) for mark in _MARKS]
     assert [(key[len(PREFIX) :], row) for key, row in rows.rows.items()][1:-1] == list(model.items())
@@ -296,4 +296,4 @@ def test_flushed_rows_replace_cached_ones() -> None:
     [(b"a", b"b"), (b"a\xff", b"b"), (b"\xff\xff", None), (b"", None), (b"\x00", b"\x01")],
 )
 def test_the_end_of_a_prefix_is_the_least_key_beyond_it(prefix: bytes, beyond: bytes | None) -> None:
-    assert after(prefix) == beyond
+    assert prefix_end(prefix) == beyond

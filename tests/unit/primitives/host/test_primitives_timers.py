@@ -9,7 +9,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.host.firing import ROWS_A_FIRE_MAX
+from quorate.primitives.host.firing import ROWS_PER_FIRE_MAX
 from quorate.primitives.host.partitions.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
 from quorate.primitives.replicated.machine import Context
 from quorate.primitives.wire.ids import PrimitiveId
@@ -293,8 +293,8 @@ def test_slices_that_are_due_together_are_spread_over_commands() -> None:
     fires = []
     while group.applier.next_deadline_ms == 0:
         fires.append(group.fire(100))
-    assert len(fires) >= 20 * TRIM_EVENTS // (ROWS_A_FIRE_MAX + TRIM_EVENTS)
-    assert fires[0] <= ROWS_A_FIRE_MAX // TRIM_EVENTS + 2
+    assert len(fires) >= 20 * TRIM_EVENTS // (ROWS_PER_FIRE_MAX + TRIM_EVENTS)
+    assert fires[0] <= ROWS_PER_FIRE_MAX // TRIM_EVENTS + 2
     for probe in probes:
         kept = group.applier.history(SLOT, probe, 0)
         assert kept is not None

@@ -19,7 +19,7 @@ from quorate.primitives.wire.records import (
     encode_register,
     encode_take_over,
 )
-from quorate.primitives.wire.takeovers import Found, decode_found, make_session_id
+from quorate.primitives.wire.takeovers import TakeoverResult, decode_takeover_result, make_session_id
 from quorate.primitives.wire.transaction_records import PartKind
 from quorate.router.wire.frames import HEADER_BYTES, decode_answers
 from quorate.shards.replica.interfaces.requests import Origin
@@ -28,7 +28,7 @@ from tests.helpers.local_group import Client
 from tests.helpers.two_phase_stage import Stage
 
 FIRST, SECOND, THIRD = (make_session_id(b"0123456789", generation) for generation in range(3))
-NOTHING = Found(0, 0, [])
+NOTHING = TakeoverResult(0, 0, [])
 
 
 class Scene(Stage):
@@ -44,7 +44,7 @@ class Scene(Stage):
     def found(self):
         answer = self.take_over()
         assert answer.code == Code.OK
-        return decode_found(answer.result)
+        return decode_takeover_result(answer.result)
 
     def try_lock(self, who):
         return self.send(self.part("lock", "TRY_ACQUIRE"), who).code
@@ -82,7 +82,7 @@ def test_under_an_earlier_id_only_the_leader_can_end_the_session():
     assert scene.group.end(scene.alice).code == Code.SESSION_LOST
     assert scene.try_lock(scene.bob) == Code.CONDITION
     assert scene.close() == Code.OK
-    assert scene.group.applier.session_table.closing() == [scene.alice.number]
+    assert scene.group.applier.session_table.list_closing() == [scene.alice.number]
     assert scene.group.expire(scene.alice).code == Code.OK
     scene.group.settle()
     assert scene.try_lock(scene.bob) == Code.OK
@@ -101,9 +101,13 @@ def test_a_closing_session_lists_nothing_and_keeps_its_lock():
 def test_a_session_whose_answer_is_too_large_is_closed_and_keeps_its_lock(monkeypatch):
     scene = Scene()
     scene.try_lock(scene.alice)
-    monkeypatch.setattr(takeovers, "FOUND_BYTES_MAX", len(scene.take_over().result) - 1)
+    monkeypatch.setattr(takeovers, "TAKEOVER_ANSWER_BYTES_MAX", len(scene.take_over().result) - 1)
     assert scene.found() == NOTHING
-    assert scene.group.applier.session_table.closing() == scene.group.applier.closed == [scene.alice.number]
+    assert (
+        scene.group.applier.session_table.list_closing()
+        == scene.group.applier.closed_sessions
+        == [scene.alice.number]
+    )
     assert scene.try_lock(scene.bob) == Code.CONDITION
 
 
@@ -137,12 +141,12 @@ def test_a_takeover_renews_a_lease_unless_its_expiry_is_proposed():
     driver, origin, record = led.driver, Origin(NODE, 5, 1), encode_take_over(TakeOver(SECOND))
     driver.applier.apply(encode_entry(0, [encode_register(Register(FIRST, 1, 1000))], LEVEL_OF_TAKEOVERS))
     (session,) = driver.applier.sessions
-    driver.leases.registered(0, session.number, session.timeout_ms)
+    driver.leases.on_registered(0, session.number, session.timeout_ms)
     led.outbox.counts.round_us = 500_000
     driver.intake.submit(origin, record, led.outbox)
     assert driver.intake.proposals.clear() == [origin]
-    assert driver.leases.expired(1499) == []
-    assert driver.leases.expired(1500) == [session.number]
+    assert driver.leases.pop_expired(1499) == []
+    assert driver.leases.pop_expired(1500) == [session.number]
     driver.intake.submit(origin, record, led.outbox)
     assert not driver.intake.proposals
     (frame,) = led.outbox.take().clients[5]

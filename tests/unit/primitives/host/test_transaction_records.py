@@ -22,7 +22,7 @@ from quorate.primitives.wire.transaction_records import (
     decode_outcomes,
     decode_parts,
     encode_parts,
-    obstacle,
+    find_refusal_reason,
 )
 from tests.compat.any_arguments import Arguments
 from tests.compat.any_entries import Entries
@@ -70,7 +70,7 @@ def test_each_command_does_in_a_transaction_what_it_does_alone_or_says_why_not(t
     alone, within, described = Slot([type_]), Slot([type_]), OPERATIONS[type_]
     for args, body in Arguments(random.Random(op)).each_option(described.commands[op]):
         part = Part(alone.ids[type_].revision, type_, op, PartKind.COMMAND, args, body)
-        reason = obstacle(described, part, [])
+        reason = find_refusal_reason(described, part, [])
         if reason:
             assert "class of yours" in reason if described.has_class else described.commands[op].deferred
             assert within.transact([part]).result[: FAILURE.size] == FAILURE.pack(0, Code.BAD_REQUEST)

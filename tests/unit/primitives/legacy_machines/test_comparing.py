@@ -6,7 +6,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.host.user_machines.comparing import CHECK_MS, REMIND_MS, differences
+from quorate.primitives.host.user_machines.comparing import CHECK_MS, REMIND_STOPPED_MS, describe_differences
 from quorate.primitives.types.machine.machine import MachineMachine
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Type
@@ -47,12 +47,12 @@ def test_a_stopped_machine_is_reported_after_a_restart_until_it_is_deleted() -> 
     group.advance(CHECK_MS)
     group.restart()
     group.alarms.clear()
-    group.advance(REMIND_MS)
+    group.advance(REMIND_STOPPED_MS)
     assert group.alarms == ["n3 differs from n1 and n2"] * 3
     session.send(
         fickle.slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.DELETE, ["", "fickle", MachineMachine.TYPE]
     )
-    group.advance(2 * REMIND_MS)
+    group.advance(2 * REMIND_STOPPED_MS)
     assert [applier.comparing.alarms for applier in group.appliers] == [[], [], []]
     assert Called(session, "fickle", "Fickle").call("note", "anew").code == Code.OK
     group.advance(2 * CHECK_MS)
@@ -80,6 +80,6 @@ def test_restarts_and_snapshots_cause_no_alarm_and_an_idle_machine_does_nothing(
 
 
 def test_the_alarm_names_the_nodes_that_most_others_differ_from() -> None:
-    assert differences([["a", b"1"], ["b", b"2"]]) == "a and b differ"
-    assert differences([["a", b"1"], ["b", b"2"], ["c", b"1"]]) == "b differs from a and c"
-    assert differences([["a", b"1"], ["b", b"2"], ["c", b"3"]]) == "a, b and c differ"
+    assert describe_differences([["a", b"1"], ["b", b"2"]]) == "a and b differ"
+    assert describe_differences([["a", b"1"], ["b", b"2"], ["c", b"1"]]) == "b differs from a and c"
+    assert describe_differences([["a", b"1"], ["b", b"2"], ["c", b"3"]]) == "a, b and c differ"

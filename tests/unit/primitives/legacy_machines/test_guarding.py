@@ -19,14 +19,14 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.user_machines.comparing import CHECK_MS
 from quorate.primitives.levels import LEVEL_OF_INTERRUPTIONS
-from quorate.primitives.replicated.interruption import shielded
+from quorate.primitives.replicated.interruption import uninterruptible
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, QueryOp
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import Answer, Type
 from quorate.shards.runtime.process import machine_watchdog
-from quorate.shards.runtime.process.machine_watchdog import watching_machines
+from quorate.shards.runtime.process.machine_watchdog import run_machine_watchdog
 from tests.helpers.compared_replicas import HERE, NODES, Called, OldGroup, Replicas
 from tests.helpers.local_group import Group, Session
 
@@ -93,7 +93,7 @@ class Clock:
 @pytest.fixture(autouse=True)
 def watched() -> Iterator[None]:
     register(Risky)
-    with watching_machines((), handles_signals=False):
+    with run_machine_watchdog((), handles_signals=False):
         yield
     LIBRARY[0] = bool
 
@@ -215,7 +215,7 @@ def test_a_halt_outlasts_a_restart_before_the_stop_is_logged(clock: Clock) -> No
     group.reload()
     assert machine.call("fill", 1).code == Code.MACHINE_FAILED
     group.advance(CHECK_MS)
-    (wanted,) = group.applier.comparing.due
+    (wanted,) = group.applier.comparing.due_records
     group.applier.comparing.compare(wanted)
     assert "before a restart" in group.applier.comparing.alarms[0].because
 
@@ -260,7 +260,7 @@ def test_a_starved_node_finishes_a_command_that_needs_little_cpu_time(clock: Clo
 def test_the_host_finishes_its_work_before_an_interruption(clock: Clock) -> None:
     done = []
 
-    @shielded
+    @uninterruptible
     def write() -> None:
         clock.compute()
         done.append(True)
@@ -299,7 +299,7 @@ def test_the_retry_of_an_interrupted_query_does_not_block_the_node_again(clock: 
         assert look(machine).code == Code.MACHINE_FAILED
         clock.idle_s += 10
     assert clock.cpu_s < 2.5
-    clock.idle_s += machine_watchdog.RETRIED_S
+    clock.idle_s += machine_watchdog.RETRY_PENALTY_S
     LIBRARY[0] = lambda: clock.compute(1)
     assert look(machine).code == Code.OK
 
@@ -314,7 +314,7 @@ def test_the_replay_of_an_interrupted_command_does_not_block_the_process_again(c
 def test_an_operator_stops_a_machine_from_a_revision_on_but_not_its_successor() -> None:
     group = Replicas()
     machine = risky(group)
-    with watching_machines([f"risky@{group.applier.revision + 2}"], handles_signals=True):
+    with run_machine_watchdog([f"risky@{group.applier.revision + 2}"], handles_signals=True):
         assert [machine.call("work").code for _ in range(2)] == [Code.OK, Code.MACHINE_FAILED]
         assert group.alarms == ["a node was started with --stop-machine"] * 3
         assert not differing_rows(group)
@@ -329,6 +329,6 @@ def test_the_log_names_a_call_that_waits(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(machine_watchdog, "log", SimpleNamespace(error=lines.put))
     LIBRARY[0] = lambda: lines.put(lines.get())
     machine = risky(OldGroup())
-    with watching_machines((), handles_signals=True):
+    with run_machine_watchdog((), handles_signals=True):
         revision = machine.call("work").revision
     assert lines.get().endswith(f"--stop-machine risky@{revision}")

@@ -9,7 +9,7 @@ import re
 import pytest
 
 import quorate
-from quorate.primitives.host.user_machines.guarding import LOG_AGAIN_MS
+from quorate.primitives.host.user_machines.guarding import LOG_INTERVAL_MS
 from quorate.primitives.types.machine.legacy import steps as machine_steps
 from quorate.primitives.types.machine.legacy.loading import load_copy
 from quorate.primitives.types.machine.legacy.rewriting import counting
@@ -97,7 +97,7 @@ async def test_only_old_entries_store_lines_and_pythons_words(mistake, old, new)
 @pytest.mark.parametrize(("mistake", "name"), [("json", "JSONDecodeError"), ("cancelled", "CancelledError")])
 async def test_the_log_has_the_line_without_repeating_it_for_each_call(mistake, name):
     host = hosted()
-    for pause_ms in (0, 1, LOG_AGAIN_MS):
+    for pause_ms in (0, 1, LOG_INTERVAL_MS):
         host.group.advance(pause_ms)
         await failure(host, mistake)
     first, _ = host.group.applier.comparing.warnings

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.primitives.types.machine.legacy.loading import NEW_FEATURES, SEALS, load_copy
 from quorate.primitives.types.machine.loading import CLASSES, OLD_CLASSES, BadMachine
-from quorate.shards.replica.system.seals import changed
+from quorate.shards.replica.system.seals import diff_seals
 
 pytestmark = pytest.mark.slow
 
@@ -194,7 +194,7 @@ def test_an_edit_that_a_version_cannot_run_keeps_its_seal(seal, old, new):
     ],
 )
 def test_an_edit_that_a_version_can_run_is_named(seal, old, new, name):
-    assert name in changed(seal(), seal(old, new))
+    assert name in diff_seals(seal(), seal(old, new))
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_an_edit_that_a_version_can_run_is_named(seal, old, new, name):
 def test_an_indirect_edit_is_named(seal, head, name):
     source = f"import quorate\n{head}\nclass Sealed(quorate.StateMachine, version=1): use = lambda _: Used"
     files = FILES | {"sealed/main.py": source}
-    assert changed(seal(files=files), seal("21", "22", files)) == [f"sealed.main.{name}"]
+    assert diff_seals(seal(files=files), seal("21", "22", files)) == [f"sealed.main.{name}"]
 
 
 def test_an_installed_project_is_sealed_with_all_its_packages_but_no_library(seal, tmp_path, monkeypatch):
@@ -248,7 +248,7 @@ def test_a_seal_describes_the_modules_that_the_process_has_imported(seal):
     assert SEALS["Sealed", 1] == before
     importlib.reload(rules)
     load_copy("sealed.main")
-    assert changed(before, SEALS["Sealed", 1]) == ["sealed.rules.rule"]
+    assert diff_seals(before, SEALS["Sealed", 1]) == ["sealed.rules.rule"]
 
 
 CORE = """
@@ -338,7 +338,7 @@ def test_an_edit_of_what_another_module_registers_is_noticed(seal, entry):
     files = with_plugin(entry)
     before = seal(files=files)
     assert before == seal("from .core", "# A comment.\n\nfrom .core", files)
-    assert changed(before, seal("21", "22", files))
+    assert diff_seals(before, seal("21", "22", files))
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ class Stream(ThreeNodes):
         """Returns the most entries that were committed and not applied after a turn."""
         most = 0
         for _ in range(turns):
-            self.put([(GROUP, record) for record in self.session.puts(commands)])
+            self.put([(GROUP, record) for record in self.session.encode_puts(commands)])
             self.turn()
             most = max(most, self.unapplied)
         return most
@@ -69,7 +69,7 @@ def test_the_last_entries_of_a_stream_are_applied_without_another_message(stream
 
 def test_a_read_at_the_follower_ends_the_wait(stream):
     stream.fall_behind()
-    query = decode_query(stream.session.gets(1)[0])._replace(read=Read.SEQUENTIAL)
+    query = decode_query(stream.session.encode_gets(1)[0])._replace(read=Read.SEQUENTIAL)
     frame = encode_requests([(1, GROUP, encode_query(query))])
     stream.node.put("client_frame", 2, FrameKind.OPS, frame[HEADER_BYTES:])
     assert not stream.write(1)

@@ -70,7 +70,7 @@ def entries_of(records: list[Any]) -> list[list[int]]:
         data = encode_batch(record) if isinstance(record, CommandBatch) else encode_register(record)
         proposals.add(data, record, Origin(NODE, 5, at))
     replica: Any = SimpleNamespace(term=3, propose=propose, uncommitted_bytes=0)
-    proposals.enter(replica, 0, waiters)
+    proposals.propose_queued(replica, 0, waiters)
     assert not len(proposals)
     found = []
     for index, entry in enumerate(entries, 1):
@@ -141,9 +141,9 @@ def test_a_batch_refused_as_a_whole_counts_as_one_answer() -> None:
 def test_a_node_answers_batches_as_it_answers_their_commands() -> None:
     joined, single = SingleNode(), SingleNode()
     sessions = [node.session() for node in (joined, single)]
-    found = joined.ask(sessions[0].batches(200, 16))
+    found = joined.ask(sessions[0].encode_put_batches(200, 16))
     assert [count_answers(answer) for answer in found] == [16] * 12 + [8]
-    alone = single.ask(sessions[1].puts(200))
+    alone = single.ask(sessions[1].encode_puts(200))
     parts = [decode_answer(part) for answer in found for part in answers_of(answer)]
     assert parts == [decode_answer(answer) for answer in alone]
     assert {answer.code for answer in parts} == {Code.OK}
@@ -152,9 +152,11 @@ def test_a_node_answers_batches_as_it_answers_their_commands() -> None:
 def test_a_batch_for_a_missing_primitive_is_answered_after_the_lookup() -> None:
     node = SingleNode()
     session = node.session()
-    data = decode_batch(session.batches(3, 3)[0])
+    data = decode_batch(session.encode_put_batches(3, 3)[0])
     nothing = data._replace(primitive=PrimitiveId(data.slot, 1))  # type: ignore[arg-type]  # a number
-    requests = encode_requests([(900, GROUP, encode_batch(nothing)), (903, GROUP, session.batches(2, 2)[0])])
+    requests = encode_requests(
+        [(900, GROUP, encode_batch(nothing)), (903, GROUP, session.encode_put_batches(2, 2)[0])]
+    )
     node.engine.client_frame(1, FrameKind.OPS, requests[HEADER_BYTES:])
     given: list[Effects] = []
     for _ in range(50):
@@ -170,7 +172,7 @@ def test_a_batch_for_a_missing_primitive_is_answered_after_the_lookup() -> None:
 def test_a_malformed_batch_is_refused() -> None:
     node = SingleNode()
     session = node.session()
-    good = session.batches(4, 2)
+    good = session.encode_put_batches(4, 2)
     bad = node.ask([good[0][:-1], bytes((Kind.BATCH,))])
     assert [decode_answer(answer).code for answer in bad] == [Code.BAD_REQUEST] * 2
     assert [len(answers_of(answer)) for answer in node.ask(good)] == [2, 2]

@@ -84,7 +84,7 @@ class Stage:
         driver = self.drivers[GroupId(group)]
         driver.applying.is_dirty = True
         driver.applying.overlay_bytes += size
-        self.flushes.changed(now_ms, GroupId(group))
+        self.flushes.on_state_changed(now_ms, GroupId(group))
 
     def round(self, now_ms: int) -> list[int]:
         self.written.clear()

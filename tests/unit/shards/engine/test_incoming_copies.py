@@ -6,7 +6,7 @@ import pytest
 
 from quorate.primitives.errors import ProtocolError
 from quorate.shards.engine.context import NodeContext
-from quorate.shards.engine.copying.incoming import LAPSE_MS, WARY_MS, IncomingCopies
+from quorate.shards.engine.copying.incoming import CAUTION_PERIOD_MS, REQUEST_EXPIRY_MS, IncomingCopies
 from quorate.shards.engine.copying.wire import SpaceRequest, Stage, decode_grant, decode_request, decode_room
 from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.interfaces.settings import EngineSettings
@@ -49,8 +49,8 @@ def test_copies_that_fit_only_one_at_a_time_take_turns() -> None:
 
 
 def test_even_a_small_copy_leaves_room_for_compactions_of_a_large_store() -> None:
-    assert not Room(spare=8, reserve=RESERVE, stored=0).lacks(2)
-    assert Room(spare=8, reserve=RESERVE, stored=5000).lacks(2) == RESERVE
+    assert not Room(spare=8, reserve=RESERVE, stored=0).missing_bytes(2)
+    assert Room(spare=8, reserve=RESERVE, stored=5000).missing_bytes(2) == RESERVE
 
 
 @pytest.mark.parametrize(("size", "needed"), [(77, 4 * 77), (5000, 1 + 3 * RESERVE)])
@@ -84,7 +84,7 @@ def test_a_copy_that_has_run_out_of_room_does_not_start_again_on_the_same_room_a
     assert node.ask(1, 500) and node.ask(1, 500, copied=400)
     node.has(150)
     assert node.abandoned == [1] and node.context.disk.wants_room
-    for _ in range(WARY_MS // 1000):
+    for _ in range(CAUTION_PERIOD_MS // 1000):
         assert node.ask(1, 500) is False
         node.has(1012, after_ms=1000)
     assert node.ask(1, 500)
@@ -93,7 +93,7 @@ def test_a_copy_that_has_run_out_of_room_does_not_start_again_on_the_same_room_a
 def test_the_room_of_a_sender_that_has_gone_silent_is_free_again() -> None:
     node = Receiver(1012)
     assert node.ask(1, 500) and node.ask(2, 500) is False
-    node.has(1012, after_ms=LAPSE_MS)
+    node.has(1012, after_ms=REQUEST_EXPIRY_MS)
     assert node.ask(2, 500)
 
 

@@ -14,7 +14,7 @@ from quorate.raftgroup.types import Config, Index, Message, MessageKind
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.messages.wire import SectionKind, encode_read_reply, sections
+from quorate.shards.replica.messages.wire import SectionKind, encode_read_reply, split_sections
 from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
 
 OFF = replace(SETTINGS, raft=Config(tail_bytes_max=1))
@@ -53,7 +53,9 @@ def until_led(engines: Engines, former: NodeId) -> int:
 def asked(engine: Engine) -> list[int]:
     """Asks a node a linearizable query of its group. The list will have the answer's code."""
     found: list[int] = []
-    engine._answered[NodePart.OPENINGS] = lambda origin, answer: found.append(decode_answer(answer).code)
+    engine._answer_handlers[NodePart.OPENINGS] = lambda origin, answer: found.append(
+        decode_answer(answer).code
+    )
     slot = next(slot for slot in range(1 << 14) if engine.groups[GROUP].applier.owns(slot, 1))
     record = encode_query(lookup_id_query(slot, 1, 1))
     engine.routing.route(Origin(engine.node, NodePart.OPENINGS, 0), GROUP, record)
@@ -67,7 +69,7 @@ def test_a_group_at_rest_sends_only_its_nodes_sign_of_life() -> None:
     for _ in range(200):
         engines.clock.now_ms += 10
         for parts in engine.round().peers.values():
-            kinds.update(found for _, data in parts for found in sections(data))
+            kinds.update(found for _, data in parts for found in split_sections(data))
         for other in engines.up.values():
             if other is not engine:
                 engine.peer_sections(other.node, bytes([SectionKind.HEARTBEATS, 0, 0, 0, 0]))
@@ -169,7 +171,7 @@ def test_a_deposed_leader_at_rest_serves_no_stale_read() -> None:
 def test_only_the_present_leader_begins_a_backup(is_deposed: bool) -> None:
     engines, codes = rested(), []
     engine = deposed(engines) if is_deposed else engines.leader
-    engine._serving._ask("backup", [GROUP, 1, 0], lambda code, _: codes.append(code))
+    engine._serving._send_admin_request("backup", [GROUP, 1, 0], lambda code, _: codes.append(code))
     engines.run(400)
     assert (Code.OK in codes) != is_deposed
 

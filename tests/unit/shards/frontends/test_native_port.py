@@ -49,7 +49,7 @@ from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import NO_NEWS, Gate
 from quorate.shards.frontends.native import ClientServer
 from quorate.shards.replica.system.access import NO_ACCESS, Access, Token
-from quorate.shards.replica.system.timing import USUAL
+from quorate.shards.replica.system.timing import DEFAULT_TIMING
 from tests.helpers.frame_stream import FrameStream, Witness
 from tests.helpers.router_server import until
 from tests.helpers.waiting import GUARD_S
@@ -137,7 +137,7 @@ async def _serving(
     access: Callable[[], Access] = lambda: NO_ACCESS,
 ) -> AsyncIterator[Rig]:
     engine = FakeEngine()
-    gate = Gate(access, news=ClusterNews(engine.propose, engine.wake, lambda: USUAL), audit=audit)
+    gate = Gate(access, news=ClusterNews(engine.propose, engine.wake, lambda: DEFAULT_TIMING), audit=audit)
     door = Door(gate, "this node", ClientLimits(clients_max, per_address_max, per_user_max), handshake_s)
     server = ClientServer(
         engine,
@@ -199,7 +199,7 @@ async def test_a_welcome_names_the_node(serving: Serving) -> None:
 async def test_a_vanished_client_is_disconnected_after_40_seconds(serving: Serving) -> None:
     async with serving() as rig:
         client = await rig.greeted()
-        with socket.socket(fileno=os.dup(rig.server._open[0].link.fileno())) as served:
+        with socket.socket(fileno=os.dup(rig.server._open_clients[0].link.fileno())) as served:
             assert served.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 40_000
             assert served.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY) == 1
             assert served.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
@@ -504,12 +504,12 @@ async def test_a_finished_connection_gets_its_last_frames_and_is_no_longer_read(
     async with serving() as rig:
         client = await rig.greeted()
         rig.server.send(0, [encode_control(FrameKind.REFUSED, ["protocol", "why"])])
-        rig.server.finish(0)
+        rig.server.mark_restore_done(0)
         await client.stream.send_all(encode_requests([(1, 1, b"late")]))
         assert await client.refusal() == ("protocol", "why")
         await rig.engine.until(lambda: rig.engine.closed == [0])
         assert rig.engine.frames == []
-        rig.server.finish(0)
+        rig.server.mark_restore_done(0)
         rig.server.send(0, [b""])
 
 
@@ -520,7 +520,7 @@ async def test_frames_after_a_refusal_are_dropped(serving: Serving) -> None:
         answers = encode_answers([(1, b"x" * 9)])
         rig.server.send(0, [refusal, refusal, answers])
         rig.server.send(0, [answers])
-        rig.server.finish(0)
+        rig.server.mark_restore_done(0)
         assert await client.refusal() == ("protocol", "no")
         await rig.greeted()
 
@@ -636,7 +636,7 @@ async def test_a_stopped_server_refuses_a_socket_and_closes_it(serving: Serving)
 async def test_a_fleet_is_dismissed_in_parts_and_the_rest_is_served_meanwhile(
     serving: Serving, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.shards.frontends.native.DISMISSED_AT_ONCE", 2)
+    monkeypatch.setattr("quorate.shards.frontends.native.DISMISS_BATCH_SIZE", 2)
     async with serving() as rig:
         clients = [await rig.greeted() for _ in range(5)]
         await rig.server.dismiss()

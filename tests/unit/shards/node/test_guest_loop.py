@@ -52,7 +52,7 @@ class Machine:
             self.loop.serve(self.round)
             assert self.seen["polls"] > before, "busy tasks starve the engine"
             assert not self.has_work, "trio runs before the queued work"
-            assert not self.loop.soon(self.work), "a task's work waits for the next packet"
+            assert not self.loop.call_soon(self.work), "a task's work waits for the next packet"
             if self.passes:
                 self.passes.popleft()()
 
@@ -116,7 +116,7 @@ class Machine:
         if draw < 0.6:
             self.wake()
         elif draw < 0.8:
-            self.has_work = self.loop.soon(self.work)
+            self.has_work = self.loop.call_soon(self.work)
             assert self.has_work
 
     def on_pass(self):
@@ -147,7 +147,7 @@ class Machine:
         assert is_due or not self.is_held, "a round does not wait for the sync"
         assert self.first("packet", "sync") > self.time, "a round lacks input that has arrived"
         self.seen["rounds"] += 1
-        self.loop.work()
+        self.loop.run_callbacks()
         self.loop.clear()
         self.needs_round, self.has_paused, self.began = False, False, self.time
         self.advance(self.time + random.choice((0.00005, 0.0003, 0.006)))

@@ -76,7 +76,7 @@ async def test_rounds_go_on_while_a_sync_hangs(rig):
         rig.engine.effects.append(Effects(sync_round=3))
         await next_round(rig)
         assert await next_round(rig, rig.engine.synced.copy) == []
-        rig.poller.run_sync_soon(rig.driver.synced, 3)
+        rig.poller.run_sync_soon(rig.driver.on_synced, 3)
         assert await next_round(rig, rig.engine.synced.copy) == [3]
 
 
@@ -84,7 +84,7 @@ async def test_rounds_go_on_while_a_sync_hangs(rig):
 async def test_an_error_of_a_round_is_raised_even_if_the_driver_is_cancelled(rig):
     with pytest.RaisesGroup(StoreFailed):
         async with rig.running():
-            rig.driver.failed(StoreFailed("input/output error"))
+            rig.driver.on_sync_failed(StoreFailed("input/output error"))
 
 
 @hosted

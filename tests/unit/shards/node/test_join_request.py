@@ -6,9 +6,9 @@ from pathlib import Path
 
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.node.classes import Classes
-from quorate.shards.node.identity import join_request
-from quorate.shards.replica.system.node_labels import machines_of_all, set_by_users
+from quorate.shards.node.classes import MachineLoader
+from quorate.shards.node.identity import build_join_request
+from quorate.shards.replica.system.node_labels import common_machine_versions, user_labels
 from quorate.shards.replica.system.state import Member
 from quorate.shards.runtime.peers.membership import LABELS_MAX
 from quorate.shards.runtime.process.config import NodeConfig
@@ -19,15 +19,15 @@ def labels_sent(labels, machines=(Tally.__module__,)):
     config = NodeConfig(
         "n4", Path("n4"), address, address, address, {"n4": address}, labels=labels, machines=machines
     )
-    classes = Classes(machines)
+    classes = MachineLoader(machines)
     classes.load()
-    return join_request(config, classes.seals).labels
+    return build_join_request(config, classes.seals).labels
 
 
 def test_state_machines_stay_usable_from_the_admission_of_a_node_that_has_them():
     labels = labels_sent((("zone", "a"),))
-    assert machines_of_all([Member(NodeId(4), labels=labels)])["Tally"] == {1}
-    assert set_by_users(dict(labels)) == (("zone", "a"),)
+    assert common_machine_versions([Member(NodeId(4), labels=labels)])["Tally"] == {1}
+    assert user_labels(dict(labels)) == (("zone", "a"),)
 
 
 def test_a_node_without_state_machines_names_none():

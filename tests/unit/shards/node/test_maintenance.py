@@ -19,15 +19,15 @@ from quorate.ops.nodes import issuing
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.frontends.monitoring.measured import CertificateNews
+from quorate.shards.frontends.monitoring.measured import CertificateState
 from quorate.shards.node.maintenance import (
     HAND_OVER_PATIENCE_S,
-    follow_files,
     log_expired_tokens,
+    watch_certificates,
     watch_space,
 )
 from quorate.shards.replica.interfaces.surroundings import Shortage
-from quorate.shards.replica.system.access import EXPIRY
+from quorate.shards.replica.system.access import TOKEN_EXPIRY_PREFIX
 from quorate.shards.runtime.process.certificate import NodeCertificateCheck
 from tests.helpers.stepped_engines import Engines
 
@@ -67,7 +67,7 @@ def expired(folder: Path) -> None:
 
 def not_yet_valid(folder: Path) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(issuing, "_BACKDATED", -timedelta(hours=1))
+        patch.setattr(issuing, "_BACKDATE_BY", -timedelta(hours=1))
         create_node(folder, "n1", (), 1, force=True)
 
 
@@ -97,9 +97,9 @@ async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
     create_node(tmp_path, "n1", (), 50)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
     credentials = Credentials(files, check=NodeCertificateCheck())
-    first, news = credentials.accepting, CertificateNews()
+    first, news = credentials.accepting, CertificateState()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_files, credentials, ["localhost"], [], news)
+        nursery.start_soon(watch_certificates, credentials, ["localhost"], [], news)
         await trio.sleep(5)
         assert (news.warnings, news.is_refused) == ([], False)
         ends = list(news.ends)
@@ -127,9 +127,9 @@ async def test_the_warning_about_unusable_files_lasts_exactly_as_long_as_they(
     create_ca(tmp_path, 100)
     create_node(tmp_path, "n1", (), 50)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
-    news = CertificateNews()
+    news = CertificateState()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_files, Credentials(files), ["localhost"], [], news)
+        nursery.start_soon(watch_certificates, Credentials(files), ["localhost"], [], news)
         good = files.key.rename(tmp_path / "good")
         for _ in range(10):
             await trio.sleep(5)
@@ -147,14 +147,14 @@ async def test_a_node_that_refuses_new_files_keeps_warning_of_the_former_ones(
     create_ca(tmp_path, 100)
     create_node(tmp_path, "n1", (), 10)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
-    credentials, news = Credentials(files), CertificateNews()
+    credentials, news = Credentials(files), CertificateState()
     with trio.move_on_after(5):
-        await follow_files(credentials, ["localhost"], [], news)
+        await watch_certificates(credentials, ["localhost"], [], news)
     (ends_soon,) = news.warnings
 
     files.cert.write_text("no certificate")
     async with trio.open_nursery() as nursery:  # The job starts anew when a standby takes over.
-        nursery.start_soon(follow_files, credentials, ["localhost"], [], news)
+        nursery.start_soon(watch_certificates, credentials, ["localhost"], [], news)
         await trio.sleep(10)
         assert news.warnings == [news.refusal, ends_soon]
         capsys.readouterr()
@@ -179,7 +179,7 @@ class Leader:
     leads_cluster = True
 
     def __init__(self, expires_s: float) -> None:
-        self.settings = {EXPIRY + "short": int(expires_s)}
+        self.settings = {TOKEN_EXPIRY_PREFIX + "short": int(expires_s)}
         self.logged: list[bytes] = []
 
     async def log(self, record: bytes) -> int:

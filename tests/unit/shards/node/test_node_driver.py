@@ -111,7 +111,7 @@ async def test_a_finished_sync_reaches_the_engine_and_causes_a_round(
 ) -> None:
     async with Rig().running() as rig:
         before = len(rig.engine.rounds)
-        rig.driver.synced(9)
+        rig.driver.on_synced(9)
         await trio.testing.wait_all_tasks_blocked()
         assert rig.engine.synced == [9]
         assert len(rig.engine.rounds) == before + 1
@@ -124,7 +124,7 @@ async def test_a_failed_sync_stops_the_driver_before_another_round(
     with pytest.RaisesGroup(StoreFailed, flatten_subgroups=True):
         async with rig.running():
             before = len(rig.engine.rounds)
-            rig.driver.failed(StoreFailed("input/output error"))
+            rig.driver.on_sync_failed(StoreFailed("input/output error"))
             await trio.sleep(10)
     assert len(rig.engine.rounds) == before
 
@@ -156,7 +156,7 @@ async def test_wake_ups_during_a_sync_wait_for_its_end(autojump_clock: trio.test
         rig.loop.wake()
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before
-        rig.poller.run_sync_soon(rig.driver.synced, 3)
+        rig.poller.run_sync_soon(rig.driver.on_synced, 3)
         await trio.testing.wait_all_tasks_blocked()
         assert len(rig.engine.rounds) == before + 1
         rig.loop.wake()
@@ -183,15 +183,15 @@ async def test_work_of_the_drivers_own_task_is_done_before_others_run(
 
     def first() -> None:
         done.append("first")
-        assert rig.loop.soon(second)
-        assert rig.loop.soon(second)
+        assert rig.loop.call_soon(second)
+        assert rig.loop.call_soon(second)
 
     def second() -> None:
         done.append("second")
 
-    rig.engine.between = lambda: rig.loop.soon(first) and done.append("round")
+    rig.engine.between = lambda: rig.loop.call_soon(first) and done.append("round")
     rig.engine.first.append(Effects())
     async with rig.running():
         assert done == ["round", "first", "second"]
-        assert not rig.loop.soon(first)  # This task can wake others itself.
-    assert not rig.loop.soon(first)
+        assert not rig.loop.call_soon(first)  # This task can wake others itself.
+    assert not rig.loop.call_soon(first)

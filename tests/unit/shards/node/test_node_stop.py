@@ -94,7 +94,7 @@ async def steps_of_a_stop(folder: Path, patch: pytest.MonkeyPatch, *, nodes: int
         await hand_over(driver)
         steps.append(("handed over", await served(clients)))
 
-    patch.setattr(native, "DISMISSED_AT_ONCE", 2)
+    patch.setattr(native, "DISMISS_BATCH_SIZE", 2)
     patch.setattr(native, "DISMISS_PAUSE_S", PAUSE_S)
     patch.setattr(native, "DISMISS_S", GUARD_S)
     async with trio.open_nursery() as peers, AsyncExitStack() as stack:

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 import quorate
 from quorate.ops.backups import restoring, saving
 from quorate.ops.commands.cluster.recover import recover
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.replicas import NAMES, configs, members, refusal, running
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
@@ -27,7 +27,7 @@ async def test_a_restored_node_refuses_other_nodes_in_its_settings_until_it_has_
     async with running(alone(listed, tmp_path / "old")) as client:
         await client.map("m").put("k", 1)
         await saving.save(client, tmp_path / "backup")
-    restoring.restore(tmp_path / "backup", data, "n1", Wishes(), lock_wait_s=0)
+    restoring.restore(tmp_path / "backup", data, "n1", RestoreOptions(), lock_wait_s=0)
     joining = quorate.ReplicaConfig(
         name="n1", data=data, listen=listed.listen, peer=listed.cluster["n1"], join=listed.cluster["n2"]
     )

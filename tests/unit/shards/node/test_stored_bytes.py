@@ -16,7 +16,7 @@ from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.records import Type
 from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import PAUSE_S, StoredBytes
-from quorate.shards.replica.system.quotas import Kind
+from quorate.shards.replica.system.quotas import QuotaKind
 from tests.fuzz.wrong_fields import KEY, right
 from tests.helpers.etcd_key_space import ALL, KeySpace
 from tests.helpers.local_group import Group, config_of
@@ -47,7 +47,7 @@ class Node:
                 await trio.sleep(0.001)
                 found = self.stored.use(primitives, renew=False)
             nursery.cancel_scope.cancel()
-        return found[Kind.BYTES]
+        return found[QuotaKind.BYTES]
 
 
 async def test_a_count_while_a_compaction_removes_rows_is_not_the_last() -> None:

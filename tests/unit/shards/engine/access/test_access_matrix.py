@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listing_page
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.codec import decode_value
@@ -402,7 +402,7 @@ def test_a_listing_has_only_what_the_user_may_read(users: Users) -> None:
     for user in ("some", "root"):
         users.enter(user)
         [answer] = users.ask([encode_query(query)])
-        seen[user] = [one.name for one in decode_listed(answer.result)[0]]
+        seen[user] = [one.name for one in decode_listing_page(answer.result)[0]]
     assert seen["some"] == [shown]
     assert len(seen["root"]) == len(users.primitives)
 
@@ -428,12 +428,12 @@ def test_watches_of_every_type_need_the_right_to_read(users: Users, user: str) -
 def test_operating_the_cluster_needs_rights_for_everything(users: Users, user: str) -> None:
     admin = users.node.engine._serving._admin
     known = {
-        *admin._of_groups.operations,
-        *admin._of_cluster.operations,
-        *admin._observation.of_groups,
-        *admin._observation.of_nodes,
+        *admin._group_admin.operations,
+        *admin._cluster_admin.operations,
+        *admin._observation.group_handlers,
+        *admin._observation.node_handlers,
         "backup-cursors",
-        *admin._observation.of_this_node,
+        *admin._observation.local_handlers,
     }
     assert known == ADMINISTRATION.keys()
     right = {"monitor": READ, "root": ADMIN}.get(user, Right.NONE)

@@ -6,22 +6,22 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.shards.replica.system.access import (
+    ADMIN_GRANT,
     ANY_TYPE,
-    EVERYTHING,
     NO_ACCESS,
     Access,
     Grant,
     Right,
     Token,
+    cluster_wide_right,
     right_for,
-    right_for_all,
 )
 from quorate.shards.replica.system.records import (
+    access_switch_record,
     level_record,
     revoke_record,
     role_record,
     setting_record,
-    switch_record,
     token_record,
     user_record,
 )
@@ -45,10 +45,10 @@ def test_group_0_keeps_users_roles_and_tokens() -> None:
     cluster.apply(role_record("shop", [ORDERS]))
     cluster.apply(user_record("alice", ["shop"]))
     cluster.apply(token_record(TOKEN))
-    cluster.apply(switch_record(on=True))
+    cluster.apply(access_switch_record(on=True))
     known = cluster.state.access
     assert known == Access(True, {"alice": ("shop",)}, {"shop": (ORDERS,)}, {TOKEN.id: TOKEN})
-    cluster.apply(switch_record(on=False))
+    cluster.apply(access_switch_record(on=False))
     cluster.apply(role_record("shop", None))
     cluster.apply(revoke_record(TOKEN.id))
     assert cluster.state.access == Access(False, {"alice": ("shop",)}, {}, {})
@@ -95,8 +95,8 @@ def test_the_highest_right_counts_and_an_exact_name_is_no_prefix() -> None:
     one = Grant(Right.ADMIN, None, ANY_TYPE, "orders-1", False)
     assert right_for([ORDERS, one], "shop", MAP, "orders-1") == Right.ADMIN
     assert right_for([ORDERS, one], "shop", MAP, "orders-12") == Right.WRITE
-    assert right_for_all([ORDERS, one]) == Right.NONE
-    assert right_for_all([ORDERS, EVERYTHING]) == Right.ADMIN
+    assert cluster_wide_right([ORDERS, one]) == Right.NONE
+    assert cluster_wide_right([ORDERS, ADMIN_GRANT]) == Right.ADMIN
 
 
 def test_a_user_has_the_rights_of_all_roles_and_of_none_that_does_not_exist() -> None:

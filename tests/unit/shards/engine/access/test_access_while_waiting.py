@@ -10,7 +10,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_catalog_entry
 from quorate.primitives.types.map import machine as mapops
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import Type, decode_answer, encode_command
@@ -36,7 +36,7 @@ class Held:
 
     def __init__(self, users: Users, part: int, engine: Engine | None = None) -> None:
         self._users, self._part, self._answers = users, part, list[tuple[Origin, bytes]]()
-        self._parts = (engine or users.node.engine)._answered
+        self._parts = (engine or users.node.engine)._answer_handlers
         self._takes = self._parts[part]
         self._parts[part] = lambda origin, answer: self._answers.append((origin, answer))
 
@@ -147,7 +147,7 @@ def unopened(users: Users, group: GroupId) -> tuple[PrimitiveId, int, SlotId]:
     stem = f"partitioned {next(users.numbers)}"
     [created] = users.ask([users.names(CatalogOp.CREATE, stem, 16)])
     assert created.code == Code.OK, created
-    primitive = PrimitiveId(users.name(stem)[1], decode_found(created.result).revision)
+    primitive = PrimitiveId(users.name(stem)[1], decode_catalog_entry(created.result).revision)
     slots = [slot_of_partition(shard_map.salt, primitive, at) for at in range(16)]
     at = next(at for at, slot in enumerate(slots) if shard_map.group(slot) == group and at)
     return primitive, at, slots[at]
@@ -187,7 +187,7 @@ def test_what_waits_at_the_groups_leader_is_not_logged_without_its_right(
     if event == "cut off" and group == FAR:
         leader.peer_up(users.node.node, users.node.engine.boot_id)
     held.release()
-    assert driver.applier.session_table.is_taken(command, command.sequence) is is_kept
+    assert driver.applier.session_table.is_sequence_used(command, command.sequence) is is_kept
     users.last[slot] += is_kept
     users.turn_to(GROUP)
 
@@ -203,7 +203,9 @@ def test_what_waits_for_slots_that_move_is_dropped_without_its_right(
     driver = leader.groups[group]
     type_ = mapops.MapMachine.TYPE
     primitive = (users.primitives if group == GROUP else users.far)[type_]
-    monkeypatch.setattr(type(leader.moves), "changed", lambda self, driver: None)  # There is no such move.
+    monkeypatch.setattr(
+        type(leader.moves), "on_group_changed", lambda self, driver: None
+    )  # There is no such move.
     driver.intake.hold(1, [primitive.slot], leader.outbox)
     users.enter("passing")
     users.turn_to(group)
@@ -216,7 +218,7 @@ def test_what_waits_for_slots_that_move_is_dropped_without_its_right(
         users.log(role_record("passing", USERS["reader"]))
     users.run(200)
     assert len(driver.intake.held.end(1)) == (event == "nothing")
-    assert not driver.applier.session_table.is_taken(command, command.sequence)
+    assert not driver.applier.session_table.is_sequence_used(command, command.sequence)
     users.turn_to(GROUP)
 
 

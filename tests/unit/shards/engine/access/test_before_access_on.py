@@ -8,7 +8,7 @@ from quorate.primitives.errors import Code
 from quorate.router.wire.frames import FrameKind
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.surroundings import NoProcess
-from quorate.shards.replica.system.records import expiry_record, switch_record, token_record
+from quorate.shards.replica.system.records import access_switch_record, expiry_record, token_record
 from tests.helpers.users_stage import TOKEN, Users
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
@@ -18,7 +18,7 @@ def test_a_client_with_a_stale_token_is_listed_and_cannot_switch_on(monkeypatch:
     monkeypatch.setattr(NoProcess, "wall_s", lambda self: 9.0)
     users = Users()
     describe = users.node.engine._serving.dispatch._describe
-    users.log(switch_record(on=False), token_record(TOKEN._replace(user="root")))
+    users.log(access_switch_record(on=False), token_record(TOKEN._replace(user="root")))
     users.enter("root", TOKEN.id)
     users.run(100)
     assert not describe().get("without_user")

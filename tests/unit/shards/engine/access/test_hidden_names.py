@@ -7,7 +7,7 @@ from typing import Any, Final
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listing_page
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
 from quorate.primitives.wire.records import Answer, Query, Read, Type, encode_query
@@ -90,7 +90,7 @@ def test_no_page_of_a_listing_tells_a_name_that_the_user_may_not_read(
             b"",
         )
         [answer] = users.ask([encode_query(query)])
-        listed, after = decode_listed(answer.result)
+        listed, after = decode_listing_page(answer.result)
         seen += [one.name for one in listed]
         assert after in ("", visible)
         if not after:

@@ -98,17 +98,19 @@ def test_a_flood_of_sessions_renews_nothing_unchecked_and_delays_no_other_user(
     users: Users, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(holds, "QUEUED_MAX", 60)
-    monkeypatch.setattr(holds, "CHECKED_A_TICK", 1)
+    monkeypatch.setattr(holds, "CHECKS_PER_TICK", 1)
     client = Client(users)
     client.lock("lost")
     client.keep_only()
     access = users.node.engine._serving.access
-    access.opened(1 << 20, Caller("test", "nobody"))
-    admitted = [access.keepalive(access.guards[1 << 20], GROUP, pack([at]).ljust(16)) for at in range(61)]
+    access.on_opened(1 << 20, Caller("test", "nobody"))
+    admitted = [
+        access.admit_keepalive(access.guards[1 << 20], GROUP, pack([at]).ljust(16)) for at in range(61)
+    ]
     assert admitted == 60 * [True] + [False]
     client.renew()
     assert client.is_ended() and not access._holds.is_idle
-    access.closed(1 << 20)
+    access.on_closed(1 << 20)
 
 
 def test_any_number_of_connections_is_closed_within_the_same_ticks(users: Users) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_found, lookup_query
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_catalog_entry, lookup_query
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.map.machine import MapMachine
@@ -31,7 +31,7 @@ class Outage(Users):
         self.enter("root")
         self.turn_to(FAR)
         [created] = self.ask([self.names(CatalogOp.CREATE, "spread", 16)])
-        self.id = PrimitiveId(self.name("spread")[1], decode_found(created.result).revision)
+        self.id = PrimitiveId(self.name("spread")[1], decode_catalog_entry(created.result).revision)
         shard_map = self.node.engine.shard_map
         slots = [slot_of_partition(shard_map.salt, self.id, at) for at in range(16)]
         self.place = next((slot, at) for at, slot in enumerate(slots) if shard_map.group(slot) == GROUP)
@@ -72,7 +72,7 @@ def test_a_user_finds_the_name_and_reads_the_partition(outage):
     outage.arrive("reader")
     found = outage.look_up("spread")
     assert (found.code, found.revision) == (Code.OK, 0)
-    assert decode_found(found.result).revision == outage.id.revision
+    assert decode_catalog_entry(found.result).revision == outage.id.revision
     assert outage.size(outage.id).code == Code.OK
 
 

@@ -27,9 +27,9 @@ def users() -> Users:
 def flood(node: Any, user: str, group: int, count: int) -> None:
     """Renews sessions that do not exist."""
     access = node.engine._serving.access
-    access.opened(1 << 20, Caller("test", user))
+    access.on_opened(1 << 20, Caller("test", user))
     for number in range(count):
-        access.keepalive(access.guards[1 << 20], group, number.to_bytes(16, "big"))
+        access.admit_keepalive(access.guards[1 << 20], group, number.to_bytes(16, "big"))
     node.wake(0)
 
 
@@ -157,8 +157,8 @@ def test_a_silent_leader_stalls_neither_other_groups_checks_nor_administrators(
     users: Users, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = holder(users, GROUP)
-    monkeypatch.setattr("quorate.shards.engine.admin.pending_requests.UNDER_WAY_MAX", 1)
-    monkeypatch.setattr(users.node.engine._serving._admin._under_way, "_send_to_peer", lambda *_: None)
+    monkeypatch.setattr("quorate.shards.engine.admin.pending_requests.PENDING_MAX", 1)
+    monkeypatch.setattr(users.node.engine._serving._admin._pending, "_send_to_peer", lambda *_: None)
     flood(users.node, "nobody", FAR, 5000)
     users.run(1500)
     client.renew()

@@ -16,18 +16,18 @@ from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.control import READ_ONLY
 from quorate.shards.engine.access.guard import Guard
-from quorate.shards.engine.admin.admin import REQUESTS_A_TICK_MAX, Administration
+from quorate.shards.engine.admin.admin import REQUESTS_PER_TICK_MAX, Administration
 from quorate.shards.engine.admin.audited_requests import AuditedRequests
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
-from quorate.shards.engine.admin.observing import Observation
-from quorate.shards.engine.admin.pending_requests import UNANSWERED, WAIT_MS, UnderWay
+from quorate.shards.engine.admin.observing import DashboardQueries
+from quorate.shards.engine.admin.pending_requests import UNANSWERED, WAIT_MS, PendingRequests
 from quorate.shards.engine.routing import Routing
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.interfaces.requests import NodePart
 from quorate.shards.replica.interfaces.surroundings import NoProcess
 from quorate.shards.replica.messages.forwarding import Forwarding
-from quorate.shards.replica.messages.wire import SectionKind, sections
+from quorate.shards.replica.messages.wire import SectionKind, split_sections
 from tests.helpers.led_group import NODE, SESSION_ID, Led
 
 pytestmark = pytest.mark.interpreted
@@ -70,7 +70,9 @@ class Stage(Led):
         outbox, up = self.outbox, forwarding.connected_peers
         routing = Routing(NODE, cluster, here, forwarding, outbox, unused)
         audited = AuditedRequests(cluster, self)
-        under_way = UnderWay(NODE, bytes(16), outbox.client, outbox.peer, outbox.alarm, audited.answered)
+        under_way = PendingRequests(
+            NODE, bytes(16), outbox.client, outbox.peer, outbox.alarm, audited.on_reply
+        )
         self.admin = Administration(
             NODE,
             cluster,
@@ -83,7 +85,7 @@ class Stage(Led):
             under_way,
             GroupAdministration(NODE, here.touch, outbox, unused, under_way.wait, under_way.reply),
             ClusterAdministration(NODE, cluster, up, up, {}, unused, unused, {}, lambda: None),
-            Observation(
+            DashboardQueries(
                 cluster,
                 here.all,
                 bytes(16),
@@ -97,20 +99,20 @@ class Stage(Led):
             ),
         )
         self.guard = Guard(CLIENT, Caller("10.0.0.7", "alice"))
-        self.guard.allow((), is_unrestricted=True)
+        self.guard.set_grants((), is_unrestricted=True)
 
     def note(self, caller: Caller, operation: str, target: str, outcome: str, reason: str = "") -> None:
         """Takes a line for the audit log."""
         self.audited.append((caller, operation, target, outcome))
 
     def ask(self, *request: Any, now_ms: int = 0) -> None:
-        self.admin.frame(now_ms, self.guard, list(request))
+        self.admin.on_frame(now_ms, self.guard, list(request))
 
     def check_state(self) -> None:
         """Shows that the leader has applied everything that the group has acknowledged."""
         reads = self.driver.reads.linearizable
-        reads._serving.append((Index(0), reads._asking))
-        reads._asking = []
+        reads._serving.append((Index(0), reads._queued))
+        reads._queued = []
         self.driver.serve(0, self.outbox)
         self.pass_answers()
 
@@ -119,7 +121,7 @@ class Stage(Led):
         internal, self.outbox.internal = self.outbox.internal, []
         for origin, answer in internal:
             assert origin.connection == NodePart.ADMIN
-            self.admin.answered(origin, answer)
+            self.admin.on_answer(origin, answer)
 
     def replies(self, *, checked: bool = True) -> list[tuple[int, int, str, Any]]:
         """The request, code, text and value of each reply to the client. ``checked``: after a check of the
@@ -131,7 +133,7 @@ class Stage(Led):
             (node, kind, unpack(payload))
             for node, sent in effects.peers.items()
             for _, data in sent
-            for kind, payload in sections(data)
+            for kind, payload in split_sections(data)
         ]
         replies = []
         for frame in effects.clients.get(CLIENT, []):
@@ -173,7 +175,7 @@ def test_invalid_requests_are_refused_with_a_reason() -> None:
 def test_a_leader_lists_sessions_in_pages_and_transfers_its_leadership() -> None:
     stage = Stage()
     _, number = stage.commit(1, 3, proposed_in=3)
-    stage.driver.leases.arrived(400, number)
+    stage.driver.leases.on_keepalive(400, number)
     stage.ask(1, "sessions", 1, 0, now_ms=1000)
     stage.ask(2, "session", 1, SESSION_ID, now_ms=1000)
     stage.ask(3, "session", 1, b"nobody", now_ms=1000)
@@ -210,8 +212,8 @@ def test_ending_a_session_is_answered_once_it_is_logged() -> None:
     assert stage.replies() == []
     origins = [origin for _, _, origin in stage.driver.intake.proposals]
     assert [origin.connection for origin in origins] == [NodePart.ADMIN, NodePart.ADMIN]
-    stage.admin.answered(origins[0], encode_answer(Code.OK, 9))
-    stage.admin.answered(origins[1], encode_answer(Code.LOST, 0))
+    stage.admin.on_answer(origins[0], encode_answer(Code.OK, 9))
+    stage.admin.on_answer(origins[1], encode_answer(Code.LOST, 0))
     (ended, lost) = stage.replies()
     assert ended == (2, Code.OK, "", True)
     assert lost[:2] == (3, Code.LOST)  # It may have taken effect.
@@ -236,7 +238,7 @@ def test_a_leader_that_was_replaced_neither_answers_nor_changes_anything() -> No
     stage.commit(1, 3, proposed_in=3)
     stage.ask(1, "session", 1, SESSION_ID)
     stage.ask(2, "session-end", 1, SESSION_ID)
-    stage.driver._leadership_lost(stage.outbox)
+    stage.driver._on_leadership_lost(stage.outbox)
     stage.pass_answers()
     assert [reply[:2] for reply in stage.replies()] == [(1, Code.UNAVAILABLE), (2, Code.UNAVAILABLE)]
     stage.ask(3, "session-end", 1, SESSION_ID)
@@ -255,7 +257,7 @@ def test_a_request_is_forwarded_and_fails_without_a_reply_in_time() -> None:
         (OTHER, SectionKind.ADMIN, ["group", 1]),
         (OTHER, SectionKind.ADMIN, ["group", 7]),
     ]
-    stage.admin.replied(0, OTHER, pack([stage.peers[0][2][0], Code.OK, "", encode_value({"group": 1})]))
+    stage.admin.on_peer_reply(0, OTHER, pack([stage.peers[0][2][0], Code.OK, "", encode_value({"group": 1})]))
     assert stage.replies() == [(1, Code.OK, "", {"group": 1})]
     stage.admin.tick(WAIT_MS)
     assert [reply[:2] for reply in stage.replies()] == [(2, Code.UNAVAILABLE)]
@@ -266,9 +268,9 @@ def test_a_request_is_forwarded_and_fails_without_a_reply_in_time() -> None:
 
 def test_a_node_serves_forwarded_requests_only_for_groups_that_it_leads() -> None:
     stage = Stage()
-    stage.admin.section(0, OTHER, pack([7, "session", 1, b"nobody"]))
-    stage.admin.section(0, OTHER, pack([8, "session", 99, b"nobody"]))
-    stage.admin.section(0, OTHER, pack([9, "dance", 1]))
+    stage.admin.on_forwarded_request(0, OTHER, pack([7, "session", 1, b"nobody"]))
+    stage.admin.on_forwarded_request(0, OTHER, pack([8, "session", 99, b"nobody"]))
+    stage.admin.on_forwarded_request(0, OTHER, pack([9, "dance", 1]))
     assert stage.replies() == []
     assert [(node, kind) for node, kind, _ in stage.peers] == [(OTHER, SectionKind.ADMIN_REPLY)] * 3
     assert sorted(rest[:2] for _, _, rest in stage.peers) == [
@@ -282,17 +284,17 @@ def test_a_node_serves_forwarded_requests_only_for_groups_that_it_leads() -> Non
 def test_malformed_sections_raise_a_protocol_error(payload: bytes) -> None:
     stage = Stage()
     with pytest.raises(ProtocolError):
-        stage.admin.section(0, OTHER, payload)
+        stage.admin.on_forwarded_request(0, OTHER, payload)
     with pytest.raises(ProtocolError):
-        stage.admin.replied(0, OTHER, payload)
+        stage.admin.on_peer_reply(0, OTHER, payload)
 
 
 def test_too_many_requests_in_one_tick_are_refused() -> None:
     stage = Stage()
-    for number in range(REQUESTS_A_TICK_MAX + 1):
+    for number in range(REQUESTS_PER_TICK_MAX + 1):
         stage.ask(number, "session", 1, b"nobody")
     codes = [code for _, code, _, _ in stage.replies()]
-    assert codes == [Code.OK] * REQUESTS_A_TICK_MAX + [Code.OVERLOADED]
+    assert codes == [Code.OK] * REQUESTS_PER_TICK_MAX + [Code.OVERLOADED]
     stage.admin.tick(50)
     stage.ask(9, "session", 1, b"nobody")
     assert [code for _, code, _, _ in stage.replies()] == [Code.OK]
@@ -333,4 +335,8 @@ def test_counting_namespaces_is_not_audited_and_may_be_retried_after_a_timeout()
 
 def test_every_observing_operation_is_listed_as_read_only() -> None:
     observation = Stage().admin._observation
-    assert {*observation.of_this_node, *observation.of_nodes, *observation.of_groups} <= READ_ONLY.keys()
+    assert {
+        *observation.local_handlers,
+        *observation.node_handlers,
+        *observation.group_handlers,
+    } <= READ_ONLY.keys()

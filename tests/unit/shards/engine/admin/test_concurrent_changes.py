@@ -10,7 +10,7 @@ from quorate.ops.nodes.new_tokens import new_token
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.control import READ_ONLY
-from quorate.shards.replica.system.quotas import quotas
+from quorate.shards.replica.system.quotas import read_quotas
 from quorate.shards.replica.system.timing import timing_of
 from tests.helpers.administered_stage import Administered, Request
 
@@ -34,7 +34,7 @@ def test_no_change_runs_while_the_record_of_another_is_unapplied(
     stage: Administered, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader = stage.leader
-    operations = leader._serving._admin._of_cluster.operations
+    operations = leader._serving._admin._cluster_admin.operations
     changes = [name for name in operations if name not in READ_ONLY]
     seen: list[tuple[str, bool]] = []
 
@@ -42,8 +42,8 @@ def test_no_change_runs_while_the_record_of_another_is_unapplied(
         seen.append((name, f"before {name}" in leader.cluster.access.roles))
         return original(self, now_ms, name, arguments)
 
-    original = type(leader._serving._admin._of_cluster).run
-    monkeypatch.setattr(type(leader._serving._admin._of_cluster), "run", run)
+    original = type(leader._serving._admin._cluster_admin).run
+    monkeypatch.setattr(type(leader._serving._admin._cluster_admin), "run", run)
     for name in changes:
         stage.together(right(f"before {name}", "read", "x"), (name, None))
         assert seen[-1] == (name, True)
@@ -63,7 +63,7 @@ def test_changes_of_one_row_all_take_effect(stage: Administered) -> None:
         )
     )
     assert names(stage, "app") == set("abc")
-    assert quotas(stage.leader.cluster.settings)["shop"] == {"keys": 100, "bytes": 1000, "watches": 10}
+    assert read_quotas(stage.leader.cluster.settings)["shop"] == {"keys": 100, "bytes": 1000, "watches": 10}
     assert timing_of(stage.leader.cluster) == (2000, 200)
 
 

@@ -1,6 +1,6 @@
 """An administrator gets a large answer at every node, not only at the leader."""
 
-from quorate.shards.engine.admin.outcome import OTHER_ARGUMENTS
+from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS
 from tests.helpers.administered import Administered
 
 
@@ -26,4 +26,4 @@ def test_pages_hold_each_row_once_though_rows_go_between_them():
     second = engines.ask(3, "access", "users", first["behind"])
     assert second["rows"] and second["behind"] is None
     assert [row["name"] for row in first["rows"] + second["rows"]] == names
-    assert engines.ask(2, "access", "groups", "") == engines.ask(2, "access", 1, 2) == OTHER_ARGUMENTS
+    assert engines.ask(2, "access", "groups", "") == engines.ask(2, "access", 1, 2) == WRONG_ARGUMENTS

@@ -26,15 +26,15 @@ from tests.helpers.local_group import Group, Session
 
 def test_a_closing_lease_is_not_renewed_by_keepalives_or_repeated_requests() -> None:
     leases = LeaderLeases()
-    leases.elected(0, [(7, b"s", 1000), (8, b"t", 1000)])
-    leases.arrived(400, 7)
-    leases.closing(500, 7)
+    leases.on_elected(0, [(7, b"s", 1000), (8, b"t", 1000)])
+    leases.on_keepalive(400, 7)
+    leases.mark_closing(500, 7)
     assert leases.is_expiring(7)
-    leases.arrived(900, 7)
-    leases.arrived(900, 8)
+    leases.on_keepalive(900, 7)
+    leases.on_keepalive(900, 8)
     assert leases.heard_ms(7) == 500
-    assert leases.expired(1499) == []
-    assert leases.expired(1500) == [7]
+    assert leases.pop_expired(1499) == []
+    assert leases.pop_expired(1500) == [7]
 
 
 def test_a_closing_session_is_replicated_and_lives_until_it_expires() -> None:
@@ -43,12 +43,12 @@ def test_a_closing_session_is_replicated_and_lives_until_it_expires() -> None:
     (answer,) = group.apply(encode_close(Close(who.id, who.number)))
     assert answer is not None
     assert decode_answer(answer).code == Code.OK
-    assert group.applier.closed == [who.number]
+    assert group.applier.closed_sessions == [who.number]
     group.apply(encode_close(Close(who.id, who.number)))
-    assert group.applier.closed == [who.number], "again it does nothing"
+    assert group.applier.closed_sessions == [who.number], "again it does nothing"
     group.applier.flush(group.rows)
     again = Applier(GroupId(1), group.rows, machines())
-    assert again.session_table.closing() == [who.number]
+    assert again.session_table.list_closing() == [who.number]
     assert again.session(who.number) is not None
     (answer,) = group.apply(encode_register(Register(who.id, 1, 10_000)))
     assert answer is not None
@@ -61,7 +61,7 @@ def test_a_closing_session_is_replicated_and_lives_until_it_expires() -> None:
 @pytest.mark.interpreted
 def test_a_leader_tells_a_closing_session_that_it_is_gone_and_keeps_what_it_holds() -> None:
     led = Led()
-    led.driver.leases.elected(0, [])
+    led.driver.leases.on_elected(0, [])
     _, number = led.commit(1, 3, proposed_in=3)
     assert led.keepalive(number) == [[[1, number, 1]], []]
     data = encode_entry(0, [encode_close(Close(SESSION_ID, number))])
@@ -69,8 +69,8 @@ def test_a_leader_tells_a_closing_session_that_it_is_gone_and_keeps_what_it_hold
     led.driver.apply(700, led.outbox, 1 << 20, WorkBudget())
     led.driver.reads.confirm(LeaseCheck(NODE, 5, 77, SESSION_ID, number), 800)
     assert led.keepalive(number) == [[], [[1, number]]]
-    assert led.driver.leases.expired(1699) == []
-    assert led.driver.leases.expired(1700) == [number]
+    assert led.driver.leases.pop_expired(1699) == []
+    assert led.driver.leases.pop_expired(1700) == [number]
 
 
 @pytest.mark.interpreted
@@ -78,4 +78,4 @@ def test_a_new_leader_knows_the_closing_sessions() -> None:
     led = Led()
     _, number = led.commit(1, 3, proposed_in=3)
     led.driver.applier.apply(encode_entry(0, [encode_close(Close(SESSION_ID, number))]))
-    assert led.driver.applier.session_table.closing() == [number]
+    assert led.driver.applier.session_table.list_closing() == [number]

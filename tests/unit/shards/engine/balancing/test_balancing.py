@@ -11,7 +11,7 @@ import pytest
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.balancing.planner import place_new_group, plan
-from quorate.shards.engine.balancing.preview import carried_out, whole_plan
+from quorate.shards.engine.balancing.preview import preview_plan, simulate_steps
 from quorate.shards.engine.balancing.steps import Limits, Observations, voters_sum
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
@@ -258,8 +258,8 @@ def test_every_cluster_settles(seed: int) -> None:
 
 def test_a_dry_run_lists_every_step() -> None:
     state = joined(founded(3, 16), 1)
-    steps = whole_plan(state, CALM, 1000)
-    assert plan(carried_out(state, steps), CALM, MANY) == []
+    steps = preview_plan(state, CALM, 1000)
+    assert plan(simulate_steps(state, steps), CALM, MANY) == []
 
 
 def test_no_group_loses_a_replica_while_no_node_stays() -> None:

@@ -19,7 +19,7 @@ def test_reads_count_once_all_nodes_report_them(level, reads, load):
         leads=True, applying=SimpleNamespace(revision=0), reads=SimpleNamespace(answered_as_leader=100)
     )
     reporter = Reporter(SimpleNamespace(state=founded(3, 1)._replace(level=level)), {1: driver})
-    list(reporter.reports(1000, ()))
+    list(reporter.build_reports(1000, ()))
     driver.applying.revision, driver.reads.answered_as_leader = 10, reads
-    [report] = reporter.reports(2000, ())
+    [report] = reporter.build_reports(2000, ())
     assert [row[2] for row in decode_report(report)] == [load]

@@ -63,7 +63,7 @@ def test_no_slot_moves_twice_although_leaders_change_and_plan_from_old_states(se
     while Setting.SLOTS in states[-1].settings:
         if draw.random() < 0.3:
             planners.append(planners.pop(0))  # Another leader, which may have led before.
-        coming += [step.record for step in planners[0].following(draw.choice(states[-3:]))]
+        coming += [step.record for step in planners[0].plan_next_move(draw.choice(states[-3:]))]
         while coming and draw.random() < 0.7:
             cluster.take(coming.pop(0))
         if states[-1].moves and draw.random() < 0.6:

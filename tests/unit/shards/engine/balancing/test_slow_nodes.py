@@ -4,10 +4,10 @@ import pytest
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.shards.engine.balancing.delays import PERIODS, DelayMeter, Period, decode_delays
-from quorate.shards.engine.balancing.preview import carried_out
+from quorate.shards.engine.balancing.preview import simulate_steps
 from quorate.shards.engine.balancing.slow_nodes import FORGET_S, HOLD_S, find_slow, plan_drain
 from quorate.shards.engine.balancing.steps import Observations
-from quorate.shards.engine.health.drains import about_drains
+from quorate.shards.engine.health.drains import find_drain_problems
 from quorate.shards.replica.system.drains import drained_nodes
 from tests.helpers.administered import Administered
 
@@ -53,7 +53,7 @@ def test_a_slow_leader_of_group_0_is_named_and_drained_within_a_minute(fault, ca
     engines, node = sick_leader_of_group_0(fault)
     engines.run_until(lambda: node in drained_nodes(engines.state) and not engines.leading(node), ms=50_000)
     engines.run(7000)
-    (reason,) = about_drains(engines.ask(2, "cluster"))
+    (reason,) = find_drain_problems(engines.ask(2, "cluster"))
     assert reason.text.startswith(f"n{node} is slow: {cause}")
 
 
@@ -106,9 +106,9 @@ def test_long_rounds_count_against_neither_disk_nor_cpu():
     now_ms, reports = 0, []
     meter = DelayMeter(0, Busy(), lambda _, report: reports.append(report))
     while not reports:
-        meter.sync_requested(now_ms, now_ms)
+        meter.on_sync_requested(now_ms, now_ms)
         now_ms += 200
-        meter.synced(now_ms, now_ms)
+        meter.on_synced(now_ms, now_ms)
         meter.tick(now_ms, now_ms - 150)
     assert decode_delays(reports[0]) == [Period(0, 0, 1000)]
 
@@ -119,7 +119,7 @@ def test_one_host_is_drained_at_a_time_and_for_longer_each_time():
     def drained_after(calm_s, *slow):
         nonlocal state
         seen = Observations({}, None, {}, slow=dict.fromkeys(slow, "why"), calm_s=calm_s)
-        state = carried_out(state, plan_drain(state, seen))
+        state = simulate_steps(state, plan_drain(state, seen))
         return list(drained_nodes(state))
 
     for calm_s, hold_s in ((0, HOLD_S), (0, 2 * HOLD_S), (FORGET_S, HOLD_S)):

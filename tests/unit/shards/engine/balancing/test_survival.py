@@ -8,21 +8,21 @@ from itertools import combinations
 import pytest
 
 from quorate.ops.commands.cluster.copies import describe_loss
-from quorate.primitives.levels import LEVEL, LEVEL_OF_COPIES
+from quorate.primitives.levels import LEVEL, LEVEL_OF_REPLICA_COUNTS
 from quorate.shards.engine.balancing.nodes import (
     absent_nodes,
+    build_node_usages,
     replicas_wanted,
     survival_of,
-    uses_of,
     zone_by_host,
 )
 from quorate.shards.engine.balancing.planner import plan_members
-from quorate.shards.engine.balancing.preview import carried_out, whole_plan
+from quorate.shards.engine.balancing.preview import preview_plan, simulate_steps
 from quorate.shards.engine.balancing.rules import Rules
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.engine.balancing.survival import Location, best_survival, critical_zones, survival
-from quorate.shards.engine.health.copying import about_room, copy_delay
-from quorate.shards.engine.health.placement import about_absent
+from quorate.shards.engine.balancing.survival import Location, best_survival, compute_survival, critical_zones
+from quorate.shards.engine.health.copying import describe_copy_delay, find_disk_space_problems
+from quorate.shards.engine.health.placement import describe_absent_nodes
 from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
@@ -48,7 +48,7 @@ def down(*nodes, seconds=900.0):
 
 
 def survivals(state, seen):
-    uses = uses_of(state, seen)
+    uses = build_node_usages(state, seen)
     return {group: survival_of(placed, uses) for group, placed in state.placements.items()}
 
 
@@ -62,17 +62,17 @@ def test_the_rule_agrees_with_trying_every_failure_and_every_placement():
         hosts = {f"n{number}": draw.choice("abcde") for number in range(draw.randint(1, 7))}
         voters = [Location(*host) for host in hosts.items()]
         copies = draw.randint(1, len(hosts))
-        assert best_survival(hosts, copies) == max(map(survival, combinations(voters, copies)))
+        assert best_survival(hosts, copies) == max(map(compute_survival, combinations(voters, copies)))
         assert critical_zones(voters) == {zone for zone in "abcde" if not has_majority_without(voters, zone)}
         voters[0] = voters[0]._replace(is_up=False)
         for count in (1, 2, 3):
             survives = all(has_majority_without(voters, zones) for zones in combinations("abcde", count))
-            assert survives == (survival(voters).zones >= count)
+            assert survives == (compute_survival(voters).zones >= count)
 
 
 def after_an_event(draw, state, zones):
     """The state and the observations after one event. Nodes that were down are back."""
-    hosts = sorted(zone_by_host(uses_of(state, CALM)))
+    hosts = sorted(zone_by_host(build_node_usages(state, CALM)))
     nodes, labels = nodes_of(state, draw.choice(hosts)), (("zone", draw.choice(zones)),)
     event = draw.choice(["join", "spare", "replicas", *["leave", "lose", "die", "shrink"] * (len(hosts) > 3)])
     if event in ("join", "spare"):
@@ -93,7 +93,7 @@ def settled_safely(state, seen, limits):
     """Carries out all plans, and checks every placement on the way."""
     history, reasons = [survivals(state, seen)], []
     while steps := plan_members(state, seen, limits):
-        state = carried_out(state, steps)
+        state = simulate_steps(state, steps)
         history.append(survivals(state, seen))
         reasons += [step.reason for step in steps]
         assert len(history) < 100, reasons[-5:]
@@ -117,7 +117,7 @@ def test_no_placement_on_the_way_survives_less_than_it_must(seed):
         state = settled_safely(state, down(*lost), limits)
         if lost:
             return  # No node is left to take over.
-        best = best_survival(zone_by_host(uses_of(state, CALM)), replicas_wanted(state))
+        best = best_survival(zone_by_host(build_node_usages(state, CALM)), replicas_wanted(state))
         system, *others = survivals(state, CALM).values()
         assert set(others) == {best} and not broken(state)
         assert system.zones or not best.zones
@@ -147,7 +147,7 @@ def test_only_the_removal_of_the_last_host_of_a_zone_is_warned_of(leaving, warns
 
 
 def test_a_dry_run_says_why_replicas_are_copied():
-    reasons = [step.reason for step in whole_plan(in_zones("aaaaa"), down(5), 100)]
+    reasons = [step.reason for step in preview_plan(in_zones("aaaaa"), down(5), 100)]
     assert reasons[0] == "other nodes get the replicas of n5: down for 900 s"
     assert any("since n5 stays down" in reason for reason in reasons)
 
@@ -158,7 +158,7 @@ def test_replicas_are_copied_only_from_one_host_that_is_due_and_only_if_that_hel
         (five, down(1, seconds=899.0)),
         (five, down(1, 2)),
         (with_setting(five, "copy-after", 0.0), down(1)),
-        (five._replace(level=LEVEL_OF_COPIES - 1), down(1)),
+        (five._replace(level=LEVEL_OF_REPLICA_COUNTS - 1), down(1)),
         (in_zones("abc"), down(1)),
     ):
         assert not absent_nodes(settled(state, seen))
@@ -187,16 +187,17 @@ def test_a_group_can_go_back_to_three_replicas_if_both_new_nodes_are_gone():
 def test_the_cluster_tells_when_other_nodes_get_the_replicas_of_a_node_that_is_down():
     engines = Administered(4, groups=4, balanced=True)
     engines.log(level_record(LEVEL))
-    assert copy_delay(engines.ask(1, "cluster")) == ""
+    assert describe_copy_delay(engines.ask(1, "cluster")) == ""
     engines.crash(4, kept=True)
     engines.run(2000)
     assert (
-        copy_delay(engines.ask(1, "cluster")) == "Unless n4 returns, other nodes get its replicas in 15 min."
+        describe_copy_delay(engines.ask(1, "cluster"))
+        == "Unless n4 returns, other nodes get its replicas in 15 min."
     )
     engines.run(65_000)
-    assert copy_delay(engines.ask(1, "cluster")).endswith("in 14 min.")
+    assert describe_copy_delay(engines.ask(1, "cluster")).endswith("in 14 min.")
     engines.ask(1, "copy-after", 0.0)
-    assert copy_delay(engines.ask(1, "cluster")) == ""
+    assert describe_copy_delay(engines.ask(1, "cluster")) == ""
 
 
 def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_refilled_later():
@@ -215,13 +216,13 @@ def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_re
     engines.run(10_000)
     cluster = engines.ask(1, "cluster")
     assert cluster["absent"] == ["n4"] and counts(engines.state)[4] == 3
-    assert {one.figures for one in about_room([], cluster)} == {
+    assert {one.figures for one in find_disk_space_problems([], cluster)} == {
         f"n{node} lacks 63 MiB." for node in (1, 2, 3)
     }
     for node in (1, 2, 3):
         engines.up[node].disk.room = Room(spare=64 << 20, reserve=256 << 20)
     engines.run_until(lambda: engines.are_on(1, 2, 3))
-    assert about_absent(engines.ask(1, "cluster"))[0].text.startswith("n4 stays down")
+    assert describe_absent_nodes(engines.ask(1, "cluster"))[0].text.startswith("n4 stays down")
     engines.start(4)
     engines.run_until(
         lambda: counts(engines.state)[4] == 3 and not engines.ask(1, "cluster")["replicas_left"]

@@ -13,7 +13,7 @@ import trio.testing
 from quorate.bench.verify.world.disk import SimStore
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.host.rows.budget import BYTES_A_ROUND, ROWS_A_ROUND, SEEKS_A_ROUND
+from quorate.primitives.host.rows.budget import BYTES_PER_ROUND, ROWS_PER_ROUND, SEEKS_PER_ROUND
 from quorate.primitives.host.rows.tables import FIRE_BYTES, FIRE_ROWS, FIRE_SEEKS
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.counter.machine import CounterMachine
@@ -100,7 +100,7 @@ class Counted(Stage, trio.abc.Instrument):
     def both(self, op, *args, body=b""):
         """Sends a command to both maps at once, so that their groups' jobs meet in the same rounds."""
         for one, sequence in [(one, one.send(op, *args, body=body)) for one in self.maps]:
-            assert one.finish(sequence).code == Code.OK
+            assert one.mark_restore_done(sequence).code == Code.OK
 
     def until(self, holds):
         for _ in range(20_000):
@@ -229,9 +229,9 @@ def deletions(stage):
 SHAPES = (largest_values, many_empty_slots, many_removed_keys)
 # A round may apply entries, measure and export. Each of these ends after the row that spends its budget.
 READING = Counter(
-    seeks=3 * SEEKS_A_ROUND,
-    rows=ROWS_A_ROUND + 100,
-    bytes=3 * BYTES_A_ROUND + VALUE_BYTES_MAX,
+    seeks=3 * SEEKS_PER_ROUND,
+    rows=ROWS_PER_ROUND + 100,
+    bytes=3 * BYTES_PER_ROUND + VALUE_BYTES_MAX,
     logged=7 * VALUE_BYTES_MAX,
 )
 FIRING = Counter(

@@ -92,7 +92,7 @@ def test_an_unstable_leadership_is_returned_after_growing_pauses() -> None:
     pauses = []
     for times in range(1, 9):
         balancer._transfers[GROUP] = (0, times)
-        pauses.append(balancer._paused_until_ms(GROUP))
+        pauses.append(balancer._backoff_until_ms(GROUP))
     assert pauses[:4] == [20_000, 40_000, 80_000, 160_000]
     assert pauses[-1] == pauses[4] == 320_000
 

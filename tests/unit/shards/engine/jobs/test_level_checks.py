@@ -39,7 +39,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.engine.jobs.level_checks import LevelChecks
-from quorate.shards.replica.group.applying import Applying
+from quorate.shards.replica.group.applying import ApplyPipeline
 from quorate.shards.replica.group.groups import Groups
 from quorate.shards.replica.group.leases import LeaderLeases
 from quorate.shards.replica.interfaces.requests import Origin
@@ -66,7 +66,7 @@ class Follower:
         self.applier.initialize([SLOT])
         stored = StoredReplica(ReplicaIdentity(GROUP, ReplicaId(1)), Membership(()), HardState(), Index(0), 1)
         store: Any = SimpleNamespace()
-        self.applying = Applying(stored, self.applier, LeaderLeases(), store, None, self.levels)
+        self.applying = ApplyPipeline(stored, self.applier, LeaderLeases(), store, None, self.levels)
         self.system = SimpleNamespace(applying=SimpleNamespace(revision=5))
         self.driver: Any = SimpleNamespace(group=GROUP, applying=self.applying)
         self.asked: list[Any] = []
@@ -89,14 +89,14 @@ class Follower:
 def test_an_entry_that_may_need_a_new_level_waits_for_the_news_of_it(level: int) -> None:
     follower = Follower()
     assert follower.apply() == 1
-    assert follower.applying.asks_level
+    assert follower.applying.needs_level_check
     follower.checks.take(follower.driver)
     [origin] = follower.asked
-    follower.checks.answered(origin, encode_answer(Code.CONDITION, 6))
+    follower.checks.on_answer(origin, encode_answer(Code.CONDITION, 6))
     follower.checks.tick()
     assert follower.apply() == 1, "group 0 has more entries than this node has applied"
     follower.system.applying.revision = 6
-    follower.levels.follow(level, level)
+    follower.levels.adopt(level, level)
     follower.checks.tick()
     assert follower.apply() == 2
     assert follower.applier.inspection.count_names(10)[0] == (level == 4)

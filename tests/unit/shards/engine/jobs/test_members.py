@@ -10,7 +10,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.wire.records import Register, encode_register
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Role, Term
-from quorate.shards.engine.jobs.member_steps import is_as_placed, next_membership
+from quorate.shards.engine.jobs.member_steps import matches_placement, next_membership
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.interfaces.store import ReplicaIdentity
 from quorate.shards.replica.messages.wire import encode_raft
@@ -117,7 +117,7 @@ def test_no_write_waits_long_while_all_replicas_move() -> None:
     engines.place(GROUP, {5: VOTER, 4: VOTER, 1: LEAVING, 2: LEAVING, 3: LEAVING})
     answers: list[tuple[int, int]] = []
     for engine in engines.up.values():
-        answered = engine._answered
+        answered = engine._answer_handlers
         answered[NodePart.OPENINGS] = lambda origin, answer: answers.append((origin.request, answer[0]))
     waiting: dict[int, int] = {}
     unsent: list[int] = []
@@ -162,10 +162,10 @@ def test_no_change_begins_that_would_cost_the_quorum() -> None:
     engines.run(3000)
     assert engines.members(GROUP) == [1, 2, 3]
     assert len(engines.leader.groups[GROUP].replica.membership.incoming) == 3
-    assert engines.leader._jobs.members.unfinished() == [GROUP]
+    assert engines.leader._jobs.members.list_unfinished() == [GROUP]
     engines.start(2)
     engines.run_until_placed(GROUP, [1, 2])
-    assert engines.leader._jobs.members.unfinished() == []
+    assert engines.leader._jobs.members.list_unfinished() == []
 
 
 def test_a_replica_replaces_another_only_when_it_has_all_that_was_committed_before() -> None:
@@ -203,7 +203,7 @@ def test_a_voter_of_group_0_becomes_a_learner_and_a_voter_again() -> None:
         engines.run(500)
         wanted = engines.state.placements[SYSTEM_GROUP]
         for engine in engines.up.values():
-            assert is_as_placed(engine.groups[SYSTEM_GROUP].replica.membership, wanted)
+            assert matches_placement(engine.groups[SYSTEM_GROUP].replica.membership, wanted)
 
 
 # --- What must not come back
@@ -372,7 +372,7 @@ def test_steps_from_three_replicas_to_three_others() -> None:
     assert joint == Membership(members(4, 5, 1), members(1, 2, 3))
     assert next_membership(joint, wanted, members(1, 4, 5)) is None
     last = Membership(members(4, 5, 1))
-    assert is_as_placed(last, wanted) and not is_as_placed(joint, wanted)
+    assert matches_placement(last, wanted) and not matches_placement(joint, wanted)
     assert next_membership(last, wanted, members(1, 4, 5)) is None
 
 

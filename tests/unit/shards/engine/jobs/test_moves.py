@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listed
+from quorate.primitives.host.partitions.catalog import CatalogOp, decode_listing_page
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.map.machine import Op as MapOp
@@ -42,7 +42,7 @@ def test_a_lock_and_those_who_wait_for_it_move_along() -> None:
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder, waiting = Locking(stage, slot), Locking(stage, slot)
-    token = holder.finish(holder.acquire())
+    token = holder.mark_restore_done(holder.acquire())
     assert token.code == Code.OK
     asked = waiting.acquire()
     stage.run(50)
@@ -53,14 +53,14 @@ def test_a_lock_and_those_who_wait_for_it_move_along() -> None:
     assert stage.owners(slot) == {B}
     assert asked not in waiting.answers
     assert holder.do(LockOp.RELEASE, int.from_bytes(token.result, "big")).code == Code.OK
-    assert waiting.finish(asked).code == Code.OK
+    assert waiting.mark_restore_done(asked).code == Code.OK
 
 
 def test_a_session_that_falls_silent_after_a_move_loses_its_lock_in_the_new_group() -> None:
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder = Locking(stage, slot, timeout_ms=3000)
-    holder.finish(holder.acquire())
+    holder.mark_restore_done(holder.acquire())
     stage.move(A, B, [slot])
     assert stage.owners(slot) == {B}
     assert holder.is_held()
@@ -72,7 +72,7 @@ def test_keepalives_renew_no_session_that_an_administrator_ended_before_its_slot
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder = Locking(stage, slot, timeout_ms=3000)
-    holder.finish(holder.acquire())
+    holder.mark_restore_done(holder.acquire())
     assert stage.ask(A, encode_close(Close(holder.id, holder.number))).code == Code.OK
     stage.move(A, B, [slot])
     assert holder.is_held()
@@ -117,7 +117,7 @@ def test_the_names_of_a_group_are_not_listed_while_some_of_its_slots_are_frozen(
     def take(answer: Answer) -> None:
         assert answer.code == Code.OK
         assert not leader.applier.slots.frozen
-        listed.append(len(decode_listed(answer.result)[0]))
+        listed.append(len(decode_listing_page(answer.result)[0]))
 
     stage.begin_move(A, B, [slot])
     asked = 0
@@ -211,7 +211,7 @@ def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(
         for _ in range(puts):
             keys.append(b"\x00%08d" % len(keys))
             filling.send(MapOp.PUT, keys[-1], body=keys[-1] * 4000)
-        filling.finish(filling.sequence)
+        filling.mark_restore_done(filling.sequence)
 
     append()
     stage.begin_move(A, B, [slot])
@@ -282,7 +282,7 @@ def test_a_move_survives_the_crash_of_a_leader_at_any_step(victim: GroupId) -> N
         stage.run(300)
         stage.start(node)
         for one, sequence in zip(counting, sequences, strict=True):
-            assert one.finish(sequence).code == Code.OK
+            assert one.mark_restore_done(sequence).code == Code.OK
             one.count += 1
         stage.finish_moves()
         for one in counting:

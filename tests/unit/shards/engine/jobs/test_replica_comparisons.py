@@ -31,12 +31,14 @@ def change_row(engines: Engines, node: int, value: bytes = b"wrong") -> None:
     there = engines.up[NodeId(node)]
     batch = SimBatch(there.writer.syncs + 1_000_000)
     batch.put_state(GROUP, there.groups[GROUP].epoch, b"\xff\xff row of a test", value)
-    batch.carry_out_rows(engines.disks[NodeId(node)].live)
+    batch.apply_rows_to(engines.disks[NodeId(node)].live)
 
 
 def found(engines: Engines) -> list[dict[str, Any]]:
     """What all nodes say that lead a group."""
-    return [one for engine in engines.up.values() for one in engine.replica_comparisons.differing()]
+    return [
+        one for engine in engines.up.values() for one in engine.replica_comparisons.list_differing_groups()
+    ]
 
 
 def others(engines: Engines) -> list[int]:
@@ -128,7 +130,7 @@ def test_replicas_on_nodes_of_older_releases_are_compared_too(engines: Engines, 
         if node != old:
             engine.forwarding.levels[old] = Levels(1, 4)
         else:
-            engine.replica_comparisons._pass_ms = 1 << 60  # It compares nothing.
+            engine.replica_comparisons._next_pass_ms = 1 << 60  # It compares nothing.
     engines.write(1)
     change_row(engines, others(engines)[1])
     engines.run(WAIT_MS)

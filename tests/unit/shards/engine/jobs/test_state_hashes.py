@@ -126,17 +126,17 @@ def test_only_refused_markers_are_proposed_again() -> None:
     engine, hashes = _made()
     hashes.ask(0, 5, 1)
     refused, taken = engine.requests
-    hashes.answered(_to(refused), encode_answer(Code.NOT_LEADER, 0))
-    hashes.answered(_to(taken), encode_answer(Code.OK, 7))
+    hashes.on_answer(_to(refused), encode_answer(Code.NOT_LEADER, 0))
+    hashes.on_answer(_to(taken), encode_answer(Code.OK, 7))
     hashes.tick(50)
     hashes.tick(100)
     assert engine.requests == [refused, taken, refused]
     assert engine.proposed[2] == engine.proposed[0]
     engine.all_tell(hashes, 0, 1)
-    hashes.answered(_to(refused), encode_answer(Code.LOST, 0))
+    hashes.on_answer(_to(refused), encode_answer(Code.LOST, 0))
     hashes.tick(150)
     assert engine.answered == [(5, 1, 2, 0)]
-    hashes.answered(_to(refused), encode_answer(Code.LOST, 0))  # The request is answered already.
+    hashes.on_answer(_to(refused), encode_answer(Code.LOST, 0))  # The request is answered already.
     hashes.tick(200)
     assert len(engine.requests) == 3
 

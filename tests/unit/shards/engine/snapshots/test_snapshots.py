@@ -16,7 +16,7 @@ from quorate.shards.engine.snapshots.wire import (
     End,
     Head,
     Reply,
-    Taken,
+    ReplyStatus,
     decode_end,
     decode_head,
     decode_reply,
@@ -28,7 +28,7 @@ from quorate.shards.engine.snapshots.wire import (
     encode_row,
     encode_snapshot,
 )
-from quorate.shards.frontends.monitoring.health import checks
+from quorate.shards.frontends.monitoring.health import run_engine_checks
 from quorate.shards.replica.group.hashing import HashJob
 from tests.helpers.stepped_engines import GROUP, Engines
 
@@ -65,7 +65,9 @@ def test_a_node_is_not_ready_while_a_voter_receives_a_snapshot() -> None:
     problems: list[str] = []
     for _ in range(200):
         engines.run(5)
-        problems += [check.problem for check in checks(engines.up[NodeId(3)]) if check.name == "replicas"]
+        problems += [
+            check.problem for check in run_engine_checks(engines.up[NodeId(3)]) if check.name == "replicas"
+        ]
     assert f"catching up in group {GROUP}" in problems
     assert not problems[-1]
 
@@ -318,7 +320,7 @@ def test_every_part_is_decoded_as_it_was_encoded() -> None:
     assert decode_head(encode_head(members, 2)).version == 2
     assert list(decode_rows(b"\1" + b"".join(encode_row(*row) for row in rows))) == rows
     assert decode_end(encode_end(2, b"d" * 16)) == End(2, b"d" * 16)
-    reply = Reply(GROUP, ReplicaId(5), 9, Taken.REFUSED, 3, "für")
+    reply = Reply(GROUP, ReplicaId(5), 9, ReplyStatus.REFUSED, 3, "für")
     assert decode_reply(encode_reply(reply)[5:]) == reply
 
 

@@ -46,7 +46,7 @@ def test_a_watch_resumed_behind_a_deletion_gets_no_watermark_before_it_ends() ->
     assert client.marked == {1: before, 2: deleted}
     assert client.covered == {2}, "what had the deletion lacks nothing"
     [(origin, _)] = stage.routed
-    stage.watching.answered(origin, encode_answer(Code.UNKNOWN_PRIMITIVE, 0))
+    stage.watching.on_answer(origin, encode_answer(Code.UNKNOWN_PRIMITIVE, 0))
     stage.rounds()
     assert client.ended == {1: Code.UNKNOWN_PRIMITIVE, 2: Code.UNKNOWN_PRIMITIVE}
     assert client.marked[1] == before

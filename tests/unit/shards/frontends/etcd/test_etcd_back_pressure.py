@@ -13,7 +13,7 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.etcd.gateway import ETCD
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
-from quorate.shards.frontends.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
+from quorate.shards.frontends.etcd.wire.weights import PARTS_MAX, UNBOUNDED, RequestCost, check_parts
 from quorate.shards.frontends.grpc.call_limits import LARGE_READS_MAX
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.link import SLICE_BYTES, Link
@@ -146,7 +146,7 @@ async def test_sending_goes_on_if_the_socket_drains_before_the_port_waits_for_it
         await stage.service.until_running(1)
         await wait_all_tasks_blocked()
         (link,) = stage.port._open
-        link.connection.answer(link.connection.under_way()[0], b"the rest")
+        link.connection.answer(link.connection.active_calls()[0], b"the rest")
         link.is_draining = True
         stage.port.wait_for_reader(link)
         await dialed.until(lambda: reply.has_ended)
@@ -187,7 +187,7 @@ async def test_streams_wait_while_many_have_too_much_unread_but_renewals_go_on()
 
     async def answer(exchange: Exchange) -> None:
         is_large = await exchange.receive()
-        await exchange.drained()
+        await exchange.wait_drained()
         exchange.send(large if is_large else b"small")
 
     async with serving(unary={RANGE: Ranges().range}, streaming={WATCH: answer, renew: answer}) as stage:
@@ -222,24 +222,24 @@ async def test_a_malformed_message_ends_only_its_stream_and_is_no_fault_of_the_n
     ("kind", "fields", "entries"),
     [
         ("Range", {"key": b"a"}, 1),
-        ("Range", PREFIX, ANY),
-        ("Range", {**PREFIX, "limit": -1}, ANY),
+        ("Range", PREFIX, UNBOUNDED),
+        ("Range", {**PREFIX, "limit": -1}, UNBOUNDED),
         ("Range", {**PREFIX, "limit": 3}, 3),
         ("Range", {**PREFIX, "count_only": True}, 0),
         ("Put", {"key": b"a"}, 0),
         ("Put", {"prev_kv": True}, 1),
         ("DeleteRange", PREFIX, 0),
-        ("DeleteRange", {**PREFIX, "prev_kv": True}, ANY),
+        ("DeleteRange", {**PREFIX, "prev_kv": True}, UNBOUNDED),
         ("Lock", {"name": b"a"}, 0),
         ("Txn", {"success": [{"request_txn": {"failure": [{"request_range": {}}] * 5}}]}, 5),
     ],
 )
 def test_a_request_tells_how_many_entries_its_answer_may_have(kind: str, fields: Any, entries: int) -> None:
-    assert Weight(f"/service/{kind}".encode(), encode(f"{kind}Request", fields)).entries == entries
+    assert RequestCost(f"/service/{kind}".encode(), encode(f"{kind}Request", fields)).entries == entries
 
 
 def test_a_request_with_too_many_parts_is_refused_before_it_is_decoded() -> None:
     with pytest.raises(Failure, match=Refusal.TOO_MANY_STEPS):
-        Weight(b"/etcdserverpb.KV/Txn", b"\x12\0" * 700_000)
+        RequestCost(b"/etcdserverpb.KV/Txn", b"\x12\0" * 700_000)
     with pytest.raises(Failure, match=Refusal.TOO_LARGE):
         check_parts(WATCH, encode("WatchRequest", {"create_request": {"filters": [0] * PARTS_MAX}}))

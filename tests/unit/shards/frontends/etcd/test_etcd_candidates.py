@@ -6,7 +6,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.shards.frontends.etcd import client_limits
-from quorate.shards.frontends.etcd.services.candidates import Lines, Observer
+from quorate.shards.frontends.etcd.services.candidates import Observer, WaitQueues
 from quorate.shards.frontends.etcd.wire.messages import decode
 from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
 from quorate.shards.frontends.grpc.calls import Failure
@@ -17,7 +17,7 @@ class Lock:
     """The callers of one lock, by number."""
 
     def __init__(self, stage: Stage) -> None:
-        self._stage, self._lines = stage, Lines(stage.feed)
+        self._stage, self._lines = stage, WaitQueues(stage.feed)
         self.granted: list[int] = []
         self.refused: list[str] = []
 
@@ -101,7 +101,7 @@ async def test_limits_refuse_only_callers_that_would_wait(autojump_clock: MockCl
     async with staged() as stage:
         lock = Lock(stage)
         full = {"limits-": {"waiting_calls": 1}, "reached-": {"waiting_calls": 1}}
-        with stage.feed.usage.waiter(
+        with stage.feed.usage.count_waiter(
             (client_limits.WAITING_MAX - 2) * client_limits.KEY_BYTES
         ):  # It leaves room for one.
             for number, settings in enumerate((full, full, {}, {})):

@@ -35,7 +35,7 @@ class Keys(Service):
 
     async def watch(self, exchange: Exchange) -> None:
         async def send(key: bytes) -> None:
-            await exchange.drained()
+            await exchange.wait_drained()
             event = CLASSES["Event"](kv={"key": key}).SerializeToString()
             exchange.send(encode("WatchResponse", {"events": [event]}))
 

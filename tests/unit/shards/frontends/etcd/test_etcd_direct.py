@@ -19,7 +19,7 @@ from quorate.primitives.types.etcd.wire import (
     encode_range,
     encode_transaction,
 )
-from quorate.shards.frontends.etcd.direct import entries_of, read_put, read_range
+from quorate.shards.frontends.etcd.direct import encode_page_entries, parse_simple_put, parse_simple_range
 from quorate.shards.frontends.etcd.wire.messages import Malformed, decode, encode
 from quorate.shards.frontends.etcd.wire.translation import encode_entries, put_of, range_of
 
@@ -47,7 +47,7 @@ RANGES = some.fixed_dictionaries(
 @given(PUTS)
 def test_a_plain_put_becomes_the_same_transaction(request: dict[str, Any]) -> None:
     data = encode("PutRequest", request)
-    found = read_put(data)
+    found = parse_simple_put(data)
     assert (found is None) is request.get("prev_kv", False)
     step = put_of(decode("PutRequest", data))
     assert found in (None, encode_transaction(EtcdTransaction(then=(step,))))
@@ -56,7 +56,7 @@ def test_a_plain_put_becomes_the_same_transaction(request: dict[str, Any]) -> No
 @given(RANGES)
 def test_a_plain_range_is_the_same(request: dict[str, Any]) -> None:
     data = encode("RangeRequest", request)
-    found = read_range(data)
+    found = parse_simple_range(data)
     is_plain = request.get("key") and not request.get("limit") and not request.get("sort_order")
     assert (found is not None) is bool(is_plain and request.get("revision", 0) >= 0)
     if found is not None:
@@ -77,7 +77,7 @@ def general_range(data: bytes) -> tuple[bytes, bool]:
 def test_whatever_else_comes_is_left_to_the_general_way(data: bytes) -> None:
     """A plain request is read directly. Any bytes are either left, or read as the general way reads them."""
     plain, unknown_field = b"\x0a\x01k", b"\x7a" + bytes([len(data)]) + data
-    for read, general in ((read_put, general_put), (read_range, general_range)):
+    for read, general in ((parse_simple_put, general_put), (parse_simple_range, general_range)):
         assert read(plain) == general(plain)
         assert read(plain + unknown_field) is None
         for message in (data, plain + data):
@@ -96,13 +96,13 @@ def test_entries_are_told_alike(entries: list[tuple[bytes, bytes, int, int]]) ->
         page += b"".join((head, struct.pack(">I", len(key)), key, struct.pack(">I", len(value)), value))
     found = decode_page(page)
     assert isinstance(found, EtcdPage)
-    kvs = b"".join(entries_of(page, PAGE.size))
+    kvs = b"".join(encode_page_entries(page, PAGE.size))
     assert encode_entries(b"\x12", found.entries, 1 << 20, values=True) == (kvs, len(entries))
     assert [one.key for one in decode("RangeResponse", kvs).kvs] == [entry[0] for entry in entries]
 
 
 @pytest.mark.parametrize("data", [b"\x0a\x05ab", b"\x0a\xff", b"\x18"])
 def test_cut_off_requests_are_not_served_directly(data: bytes) -> None:
-    for read in (read_put, read_range):
+    for read in (parse_simple_put, parse_simple_range):
         with contextlib.suppress(Malformed):
             assert read(data) is None

@@ -12,7 +12,7 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.shards.frontends.etcd import client_limits
 from quorate.shards.frontends.etcd.watching import backlog, feed, watches
 from quorate.shards.frontends.etcd.watching.slices import SLICE_STEPS
-from quorate.shards.frontends.etcd.watching.spans import Spans
+from quorate.shards.frontends.etcd.watching.spans import SpanIndex
 from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
 from tests.helpers.etcd_stage import PROGRESS_S, settle, staged
 
@@ -24,7 +24,7 @@ def keys(count: int, prefix: bytes = b"k") -> list[bytes]:
 
 
 def test_the_index_finds_exactly_the_spans_that_contain_a_key() -> None:
-    random, spans = Random(1), Spans()
+    random, spans = Random(1), SpanIndex()
     present = []
     for number in range(600):
         first, last = sorted(random.sample(range(60), 2))
@@ -34,7 +34,7 @@ def test_the_index_finds_exactly_the_spans_that_contain_a_key() -> None:
         if random.random() < 0.45:
             spans.remove(*present.pop(random.randrange(len(present))))
         key = b"%02d" % random.randrange(60)
-        found = [one for span in spans.containing(key) for one in span.followers]
+        found = [one for span in spans.find_containing(key) for one in span.subscribers]
         assert sorted(found) == [one for span, one in present if span.start <= key < span.end]
 
 

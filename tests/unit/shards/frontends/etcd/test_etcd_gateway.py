@@ -46,15 +46,15 @@ async def serving(folder: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 async def test_calls_that_begin_together_share_a_client_until_nobody_uses_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gateway_module, "LATE_S", 0.05)
+    monkeypatch.setattr(gateway_module, "SWEEP_INTERVAL_S", 0.05)
     async with serving(tmp_path, monkeypatch) as gateway:
-        first = await gateway._open(CALLER)
-        assert await gateway._open(CALLER) is first
+        first = await gateway._open_session(CALLER)
+        assert await gateway._open_session(CALLER) is first
         with monkeypatch.context() as impatient:  # Only now, or a client could end before its first call.
             impatient.setattr(gateway_module, "IDLE_S", 0.0)
             while CALLER in gateway._sessions:  # noqa: ASYNC110  # There is no event for it.
                 await trio.sleep(0.01)
-        assert await gateway._open(CALLER) is not first
+        assert await gateway._open_session(CALLER) is not first
 
 
 async def test_a_caller_whose_client_fails_can_call_again(
@@ -62,8 +62,8 @@ async def test_a_caller_whose_client_fails_can_call_again(
 ) -> None:
     async with serving(tmp_path, monkeypatch) as gateway:
         with monkeypatch.context() as fault:
-            fault.setattr(Gateway, "_begun", lambda *_: 1 // 0)
+            fault.setattr(Gateway, "_make_session", lambda *_: 1 // 0)
             with pytest.raises(Failure):
-                await gateway._open(CALLER)
+                await gateway._open_session(CALLER)
         assert "ZeroDivisionError" in capsys.readouterr().err
-        assert await gateway._open(CALLER)
+        assert await gateway._open_session(CALLER)

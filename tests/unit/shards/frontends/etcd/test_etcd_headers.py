@@ -18,7 +18,7 @@ from quorate.ops.backups import restoring
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.registration import Registration
 from quorate.shards.frontends.etcd.wire.messages import encode
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -91,7 +91,7 @@ def test_the_term_rises_with_each_election_move_and_restore(tmp_path: Path) -> N
         for _ in range(2):
             node.move()
             terms.append(node.term())
-    restoring.restore(tmp_path / "backup", tmp_path / "second", "n1", Wishes(), lock_wait_s=0)
+    restoring.restore(tmp_path / "backup", tmp_path / "second", "n1", RestoreOptions(), lock_wait_s=0)
     with running(tmp_path / "second") as node:
         terms.append(node.term())
     assert terms == sorted(set(terms)) and terms[-1] < 1 << 63
@@ -101,7 +101,7 @@ def test_a_node_lists_its_present_address_before_the_cluster_has_recorded_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stale = (("service:etcd", "former.example:2379"),)
-    monkeypatch.setattr(Registration, "_labelled", lambda *_: stale)
+    monkeypatch.setattr(Registration, "_add_own_labels", lambda *_: stale)
     with running(tmp_path) as node:
         [member] = node.etcd.ask("MemberList")["members"]
         assert member["clientURLs"] == [f"http://127.0.0.1:{node.port}"]

@@ -18,7 +18,7 @@ from quorate.shards.frontends.etcd.wire.messages import CLASSES, ENUMERATIONS, F
 from quorate.shards.frontends.etcd.wire.translation import transaction_of
 from quorate.shards.frontends.etcd.wire.weights import PARTS_MAX
 from quorate.shards.frontends.grpc.calls import Failure
-from quorate.shards.frontends.grpc.plain_http import STEPS, TYPE, PlainHttp
+from quorate.shards.frontends.grpc.plain_http import JSON_CONTENT_TYPE, STEPS_PER_SLICE, PlainHttp
 from quorate.shards.frontends.grpc.wire.connection import BODY_BYTES_MAX, Call
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.etcd_json import read_messages
@@ -237,7 +237,7 @@ def test_later_requests_wait_for_the_answer_to_the_first() -> None:
     call = begun(http, POST[30:] + GET)
     assert (call.path, call.request.token, call.has_ended) == (b"/v3/kv/range", "me", True)
     assert http.advance() == []
-    http.begin_reply(call, 200, TYPE, 0)
+    http.begin_reply(call, 200, JSON_CONTENT_TYPE, 0)
     http.end(call)
     assert http.has_work
     assert http.advance()[0][0].path == b"/health"
@@ -254,7 +254,7 @@ def test_a_faulty_request_of_the_method_head_gets_no_body() -> None:
 def test_each_message_of_an_answer_is_one_chunk() -> None:
     http = PlainHttp()
     call = begun(http, POST)
-    http.begin_reply(call, 200, TYPE, -1)
+    http.begin_reply(call, 200, JSON_CONTENT_TYPE, -1)
     http.write(call, [b"on", b"e\n"])
     assert sent(http).endswith(b"\r\n\r\n4\r\none\n\r\n")
     http.end(call)
@@ -264,7 +264,7 @@ def test_each_message_of_an_answer_is_one_chunk() -> None:
 def test_many_small_chunks_are_read_in_slices() -> None:
     http = PlainHttp()
     http.receive(b"POST / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n" + b"1\r\n \r\n" * 10_000)
-    assert 0 < len(http.advance()) <= STEPS and http.has_work
+    assert 0 < len(http.advance()) <= STEPS_PER_SLICE and http.has_work
 
 
 def test_a_client_that_sends_ahead_is_left_unread() -> None:

@@ -35,8 +35,8 @@ from quorate.primitives.wire.records import Answer
 from quorate.shards.frontends.etcd import space
 from quorate.shards.frontends.etcd.services import keys
 from quorate.shards.frontends.etcd.watching.changes import Batch, Revision
-from quorate.shards.frontends.etcd.watching.cursors import Cursor, Follower
-from quorate.shards.frontends.etcd.watching.slices import Slices
+from quorate.shards.frontends.etcd.watching.cursors import Cursor, Subscriber
+from quorate.shards.frontends.etcd.watching.slices import WorkBudget
 from quorate.shards.frontends.etcd.wire import answers
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.grpc.calls import Failure
@@ -208,9 +208,9 @@ async def test_an_answer_is_sorted_and_encoded_in_slices(
     fields = {"key": b"k", "range_end": b"l", "sort_target": 4, "sort_order": order, "limit": 25}
     request = decode("RangeRequest", encode("RangeRequest", {**fields, "keys_only": True}))
     page = (await port.space.range(EtcdRange(b"k", b"l"))).page
-    answer = answers.Answer()
+    answer = answers.ResponseEncoder()
     with trio.testing.assert_checkpoints():
-        told = decode("RangeResponse", await answer.joined(await answer.range(b"", request, page)))
+        told = decode("RangeResponse", await answer.join(await answer.encode_range(b"", request, page)))
     expected = sorted(puts, key=lambda put: put.value, reverse=order == 2)[:25]
     assert [(one.key, one.value) for one in told.kvs] == [(put.key, b"") for put in expected]
     assert (told.more, told.count) == (True, 30)
@@ -292,7 +292,7 @@ async def test_any_number_of_large_removals_follow_one_another(
 # --- Events -----------------------------------------------------------------------------------------------
 
 
-class _Watcher(Follower):
+class _Watcher(Subscriber):
     """Notes the keys that are removed."""
 
     def __init__(self) -> None:
@@ -310,12 +310,12 @@ async def test_a_key_that_several_steps_remove_has_one_event(port: SpacePort) ->
     new = EtcdTransaction((), (EtcdPut(b"k9"), EtcdPut(there[400])))
     await run(port, EtcdDelete(there[5]), EtcdDelete(b"k", there[300]), new, EtcdDelete(b"k", ALL))
     await port.other.put("last", "")
-    cursor, watcher, revision = Cursor(Slices()), _Watcher(), Revision()
+    cursor, watcher, revision = Cursor(WorkBudget()), _Watcher(), Revision()
     cursor.add(watcher)
     async with await port.space.watch(before) as events:
         while not revision.add(await events.next()):
             pass
-    await cursor.hand_on(revision, port.space)
+    await cursor.deliver(revision, port.space)
     assert watcher.removed == [there[5], *there[:5], *there[6:], b"k9"]
     for_python = []
     async with port.other.watch(revision=before) as watch:

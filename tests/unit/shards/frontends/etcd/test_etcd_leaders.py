@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.frontends.etcd.leaders import END_S, LOOK_S, NO_LEADER, Leaders
+from quorate.shards.frontends.etcd.leaders import END_S, NO_LEADER, POLL_S, LeaderMonitor
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 
 STRICT = Peer(Caller("10.0.0.1"), 1, "", True)
@@ -24,7 +24,7 @@ class Stage:
 
     def __init__(self) -> None:
         self.node, self.factor = 1, 1.0
-        self.leaders = Leaders(self)
+        self.leaders = LeaderMonitor(self)
         self.ended: list[tuple[Peer, str]] = []
 
     def leader(self) -> int:
@@ -39,12 +39,12 @@ class Stage:
     async def stream(self, peer: Peer) -> None:
         exchange: Any = SimpleNamespace(peer=peer)
         try:
-            await self.leaders.streaming(_endless)(exchange)
+            await self.leaders.wrap_streaming(_endless)(exchange)
         except Failure as failure:
             self.ended.append((peer, failure.text))
 
     async def call(self, peer: Peer) -> bytes:
-        return await self.leaders.unary(_echo)(peer, b"served")
+        return await self.leaders.wrap_unary(_echo)(peer, b"served")
 
 
 async def _echo(peer: Peer, data: bytes) -> bytes:
@@ -76,7 +76,7 @@ async def test_only_what_requires_a_leader_ends_and_is_then_refused_at_once(
 ) -> None:
     async with staged() as stage:
         stage.node = 0
-        await trio.sleep(END_S + 2 * LOOK_S)
+        await trio.sleep(END_S + 2 * POLL_S)
         assert stage.ended == [(STRICT, NO_LEADER)]
         began = trio.current_time()
         await stage.stream(STRICT)
@@ -92,9 +92,9 @@ async def test_elections_end_no_stream_however_many_there_are(autojump_clock: Mo
     async with staged() as stage:
         for node in (2, 3, 1, 2):
             stage.node = 0
-            await trio.sleep(END_S - LOOK_S)
+            await trio.sleep(END_S - POLL_S)
             stage.node = node
-            await trio.sleep(2 * LOOK_S)
+            await trio.sleep(2 * POLL_S)
         assert (stage.ended, stage.leaders.changes) == ([], 5)
 
 
@@ -113,7 +113,7 @@ async def test_a_pause_of_the_node_does_not_count(autojump_clock: MockClock) -> 
     async with staged() as stage:
         stage.node = 0
         autojump_clock.jump(10 * END_S)
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
         assert stage.ended == []
 
 

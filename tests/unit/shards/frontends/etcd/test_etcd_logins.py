@@ -49,7 +49,7 @@ def test_a_token_must_still_exist_even_if_access_control_is_off_where_it_replace
     caller = Caller("10.0.0.1", "alice", "t", needs_token=True)
     assert logins.may_read(caller)
     cluster.access = cluster.access._replace(is_on=False, tokens={})
-    with pytest.raises(Failure, match=BAD_TOKEN), logins.kept(caller, logins.reading):
+    with pytest.raises(Failure, match=BAD_TOKEN), logins.while_permitted(caller, logins.read_need):
         pytest.fail("it has begun")
     assert logins.may_read(ALICE)
 
@@ -61,7 +61,7 @@ def test_a_stream_ends_when_the_right_is_lost_and_others_go_on() -> None:
 
     async def stream(caller: Caller, ended: dict[Caller, str]) -> None:
         try:
-            with logins.kept(caller, logins.reading):
+            with logins.while_permitted(caller, logins.read_need):
                 await trio.sleep_forever()
         except Failure as failure:
             ended[caller] = failure.text
@@ -88,7 +88,7 @@ async def test_a_stream_from_before_access_control_ends_so_that_its_client_retri
     logins = cluster.logins()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.gate.run)
-        with pytest.raises(Failure) as ended, logins.kept(Caller("10.0.0.1"), logins.reading):
+        with pytest.raises(Failure) as ended, logins.while_permitted(Caller("10.0.0.1"), logins.read_need):
             cluster.access = cluster.access._replace(is_on=True)
             await trio.sleep_forever()
         nursery.cancel_scope.cancel()
@@ -100,9 +100,9 @@ def test_without_access_control_a_valid_token_counts_and_no_token_is_refused() -
     cluster = Cluster()
     cluster.access = cluster.access._replace(is_on=False, tokens={token.id: token})
     shown = Caller("10.0.0.1")
-    assert cluster.logins().reader(Peer(shown, 0, text)) == ALICE._replace(token=token.id)
+    assert cluster.logins().find_permitted_reader(Peer(shown, 0, text)) == ALICE._replace(token=token.id)
     for wrong in (text + "a", new_token("alice")[0], "anything"):
-        assert cluster.logins().reader(Peer(shown, 0, wrong)) == shown
+        assert cluster.logins().find_permitted_reader(Peer(shown, 0, wrong)) == shown
 
 
 async def test_without_access_control_only_a_client_without_a_certificate_logs_in() -> None:
@@ -117,5 +117,5 @@ async def test_without_access_control_only_a_client_without_a_certificate_logs_i
 
 def test_a_stream_does_not_begin_without_the_right() -> None:
     logins = Cluster().logins("other")
-    with pytest.raises(Failure, match="permission denied"), logins.kept(ALICE, logins.reading):
+    with pytest.raises(Failure, match="permission denied"), logins.while_permitted(ALICE, logins.read_need):
         pytest.fail("it has begun")

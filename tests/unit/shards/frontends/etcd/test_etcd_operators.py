@@ -26,7 +26,7 @@ from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.logs import log
 from quorate.shards.node import maintenance
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.etcd_node import Node, running
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -127,7 +127,7 @@ def test_the_snapshot_of_an_administrator_is_a_backup(secured: Node, tmp_path: P
         with pytest.raises(BackupDamaged):
             restoring.verify(file)
     file.write_bytes(data)
-    restoring.restore(file, tmp_path / "n1", "n1", Wishes(), lock_wait_s=0)
+    restoring.restore(file, tmp_path / "n1", "n1", RestoreOptions(), lock_wait_s=0)
     with running(tmp_path) as node, node.client(secured.tokens["writer"]) as client:
         assert client.values(b"saved") == [value]
 
@@ -195,7 +195,7 @@ def test_callers_beyond_the_limit_are_refused_until_others_are_idle(
         with pytest.raises(Refused, match="too many requests"):
             late.values(b"a")
         with monkeypatch.context() as patch:
-            patch.setattr(gateway, "REQUEST_S", 0.0)
+            patch.setattr(gateway, "REQUEST_TIMEOUT_S", 0.0)
             wait_until(lambda: not secured.gateway._sessions)
         late.values(b"a")
 
@@ -244,7 +244,7 @@ def test_a_key_space_is_compacted_although_its_quota_is_full(
             return True
         return False
 
-    monkeypatch.setattr(compaction, "COUNT_S", 0.05)
+    monkeypatch.setattr(compaction, "COUNT_INTERVAL_S", 0.05)
     monkeypatch.setattr(maintenance, "QUOTAS_S", 0.05)
     with running(tmp_path) as node, node.client() as client:
         for _ in range(3):

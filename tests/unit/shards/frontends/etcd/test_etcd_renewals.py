@@ -16,7 +16,7 @@ from quorate.primitives.errors import OutcomeUnknown, Overloaded, PermissionDeni
 from quorate.primitives.types.etcd.machine import RENEWED_MAX
 from quorate.primitives.wire.records import U64
 from quorate.shards.frontends.etcd.services.renewals import BATCH_MAX, UNSENT_BYTES_MAX, Renewals
-from quorate.shards.frontends.etcd.space import REQUEST_S
+from quorate.shards.frontends.etcd.space import REQUEST_TIMEOUT_S
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.etcd.wire.refusals import PERMISSION_DENIED, TIMED_OUT, failure_of
 from quorate.shards.frontends.grpc.calls import Failure
@@ -66,7 +66,7 @@ class Stream:
         assert answer.header.revision == REVISION
         self.answers.append((answer.ID, answer.TTL))
 
-    async def drained(self) -> None:
+    async def wait_drained(self) -> None:
         await self.reads.wait()
         self.unsent_bytes = 0
 
@@ -155,7 +155,7 @@ async def test_a_stream_ends_if_its_node_finds_no_leader_so_that_the_client_trie
     async with renewing(has_leader=False) as (renewals, space):
         with pytest.raises(Failure, match=TIMED_OUT):
             await renewals.serve(Stream([1]))
-        assert trio.current_time() == REQUEST_S
+        assert trio.current_time() == REQUEST_TIMEOUT_S
         space.has_leader.set()
         await renewals.serve(later := Stream([1]))
     assert later.answers == [(1, TTL_S)]

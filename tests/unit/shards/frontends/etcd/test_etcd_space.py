@@ -115,7 +115,7 @@ async def test_a_listing_in_pages_counts_each_entry_a_few_times(
 ) -> None:
     keys = await port.fill(300)
     monkeypatch.setattr(etcd_counts, "ENTRIES_MIN", 1)
-    passed, between = 0, kv_versions.between
+    passed, between = 0, kv_versions.scan_range
 
     def counted(*args: Any, **options: Any) -> Any:
         nonlocal passed
@@ -123,7 +123,7 @@ async def test_a_listing_in_pages_counts_each_entry_a_few_times(
             passed += 1
             yield row
 
-    monkeypatch.setattr(etcd_entries, "between", counted)
+    monkeypatch.setattr(etcd_entries, "scan_range", counted)
     client: Any = port
     spaces = [KeySpace(client, "") for _ in range(nodes)]
     asked = EtcdRange(b"k", b"l", limit=6, flags=EtcdFlag.REVERSE if way == "backwards" else 0)
@@ -145,7 +145,7 @@ async def test_a_listing_in_pages_counts_each_entry_a_few_times(
 async def test_a_limit_that_the_last_matching_entry_reaches_leaves_no_more(
     port: SpacePort, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(etcd_entries, "PASSED_MAX", 20)
+    monkeypatch.setattr(etcd_entries, "SCANNED_MAX", 20)
     monkeypatch.setattr(etcd_reading, "PAGE_ENTRIES", 7)
     keys = await port.fill(50)
     revision = await port.other.put(keys[0], "new")

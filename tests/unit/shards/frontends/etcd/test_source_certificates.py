@@ -9,7 +9,7 @@ import pytest
 
 from quorate.ops.cli import app
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.frontends.etcd.watching.source import Source
+from quorate.shards.frontends.etcd.watching.source import EventSource
 from tests.helpers.certificates import files
 
 
@@ -30,7 +30,7 @@ def outdated(tmp_path):
 
 async def test_a_watch_at_another_node_does_not_hide_a_revocation(outdated):
     view, gate = SimpleNamespace(driver=None), SimpleNamespace(credentials=outdated)
-    source = Source(view, "here:1", "", connect=None, gate=gate, soon=None)
+    source = EventSource(view, "here:1", "", connect=None, gate=gate, soon=None)
     with socket.socket() as unserved:
         unserved.bind(("127.0.0.1", 0))
         with pytest.raises(OSError, match=r"(?i)refused"):

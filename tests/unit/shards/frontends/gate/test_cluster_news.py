@@ -9,8 +9,8 @@ import trio.testing
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
-from quorate.shards.frontends.gate.cluster_news import PATIENCE_S, QUESTION, ClusterNews
-from quorate.shards.replica.system.records import level_record, switch_record
+from quorate.shards.frontends.gate.cluster_news import CATCH_UP_QUERY, CATCH_UP_TIMEOUT_S, ClusterNews
+from quorate.shards.replica.system.records import access_switch_record, level_record
 from quorate.shards.replica.system.state import SYSTEM_VOTERS_MAX
 from quorate.shards.replica.system.timing import Timing
 from tests.helpers.growing_engines import Growing
@@ -20,7 +20,7 @@ from tests.helpers.stepped_engines import Engines
 def ask(engines: Engines, node: NodeId) -> int | None:
     """The code of the answer, once it has come."""
     codes: list[int] = []
-    engines.up[node].propose(QUESTION, lambda code, result: codes.append(code))
+    engines.up[node].propose(CATCH_UP_QUERY, lambda code, result: codes.append(code))
     engines.run(1000)
     return codes[0] if codes else None
 
@@ -47,7 +47,7 @@ def test_a_node_that_comes_back_first_has_no_news_until_a_leader_has_told_it_wha
     engines.up[leader].propose(level_record(LEVEL_OF_ACCESS), lambda code, result: None)
     engines.run(1000)
     engines.crash(stale)
-    engines.up[leader].propose(switch_record(on=True), lambda code, result: None)
+    engines.up[leader].propose(access_switch_record(on=True), lambda code, result: None)
     engines.run(1000)
     others = list(engines.up)
     for node in others:
@@ -63,7 +63,7 @@ def test_a_node_that_comes_back_first_has_no_news_until_a_leader_has_told_it_wha
         state = engines.up[stale].cluster
         codes.append(code == Code.OK and state is not None and state.access.is_on)
 
-    engines.up[stale].propose(QUESTION, answered)
+    engines.up[stale].propose(CATCH_UP_QUERY, answered)
     engines.run(1000)
     assert codes == [True]
 
@@ -71,7 +71,7 @@ def test_a_node_that_comes_back_first_has_no_news_until_a_leader_has_told_it_wha
 @pytest.mark.parametrize(("election_ms", "is_in_time"), [(500, False), (2000, True)])
 async def test_news_from_far_away_count_even_if_a_client_gave_up(election_ms, is_in_time, autojump_clock):
     async def answer(answered):
-        await trio.sleep(2 * PATIENCE_S)
+        await trio.sleep(2 * CATCH_UP_TIMEOUT_S)
         answered(Code.OK, b"")
 
     async with trio.open_nursery() as nursery:
@@ -81,7 +81,7 @@ async def test_news_from_far_away_count_even_if_a_client_gave_up(election_ms, is
             lambda: Timing(election_ms),
         )
         assert await news.catch_up() == is_in_time
-    assert news.have_come
+    assert news.has_caught_up
 
 
 async def test_callers_share_a_question_but_never_one_from_before_they_came(autojump_clock):

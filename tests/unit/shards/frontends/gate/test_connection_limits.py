@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.router.addresses import counted_host
+from quorate.router.addresses import connection_count_key
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.gate.connection_limits import ClientLimits, ConnectionLimit, SessionShares
 
@@ -35,7 +35,7 @@ def test_connections_without_a_name_and_those_without_a_limit_are_not_counted() 
     ],
 )
 def test_addresses_that_one_machine_can_have_count_as_one(host: str, counted: str) -> None:
-    assert counted_host(host) == counted
+    assert connection_count_key(host) == counted
 
 
 @pytest.mark.parametrize(("connections", "sessions"), [(1, 9), (90, 9), (100, 10)])

@@ -25,7 +25,7 @@ from quorate.shards.frontends.gate.door import Door, Entrance
 from quorate.shards.frontends.gate.gate import Denied, Gate
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.replica.system.access import Access
-from quorate.shards.replica.system.timing import USUAL
+from quorate.shards.replica.system.timing import DEFAULT_TIMING
 from tests.helpers.etcd_port import serving
 from tests.helpers.gates import gate_of, older_token
 from tests.helpers.grpcclient import prefixed
@@ -68,7 +68,7 @@ async def test_unauthenticated_connections_are_limited_in_number_and_in_bytes():
     entered = [visits.enter(number) for number in range(UNAUTHENTICATED_MAX + 1)]
     assert visits.closed == [0]
     for visit in entered[10:15]:
-        visits.door.weigh(visit, UNAUTHENTICATED_BYTES_MAX // 4)
+        visits.door.set_buffered_bytes(visit, UNAUTHENTICATED_BYTES_MAX // 4)
     assert visits.closed == [0, 10]
 
 
@@ -146,7 +146,9 @@ async def test_the_headers_of_unauthenticated_calls_count_as_their_memory():
 
 async def test_calls_with_unknown_tokens_do_not_pile_up_while_the_cluster_is_asked():
     asked = []
-    news = ClusterNews(lambda question, answered: asked.append(answered), lambda: None, lambda: USUAL)
+    news = ClusterNews(
+        lambda question, answered: asked.append(answered), lambda: None, lambda: DEFAULT_TIMING
+    )
     async with serving(gate=gate_of(new_token("alice")[1], news=news)) as stage:
         dialed = await stage.dial()
         for number in range(1000):
@@ -174,7 +176,7 @@ async def test_a_connection_with_tls_says_so_whatever_its_certificate_names(tmp_
     visits = Visits(1)
     visit = visits.enter(0)
     assert not visit.shown.uses_tls
-    visits.door.certify(visit, None if name is None else shown)
+    visits.door.record_certificate(visit, None if name is None else shown)
     assert visit.shown.uses_tls
 
 

@@ -12,7 +12,7 @@ from quorate.shards.engine.access.standing import BAD_TOKEN
 from quorate.shards.frontends.gate.cluster_news import ClusterNews
 from quorate.shards.frontends.gate.gate import CHECK_S, LOCAL_CALLER, NO_NEWS, START_S, Gate, Pass
 from quorate.shards.replica.system.access import NO_ACCESS, Access
-from quorate.shards.replica.system.timing import USUAL
+from quorate.shards.replica.system.timing import DEFAULT_TIMING
 from tests.helpers.gates import gate_of, older_token
 
 HERE, THERE = Caller("10.0.0.1"), Caller("10.0.0.2")
@@ -83,7 +83,7 @@ async def test_the_cluster_is_asked_only_once_about_a_token_that_it_lacks():
         asked.append(question)
         answered(Code.OK, b"")
 
-    gate = gate_of(new_token("alice")[1], news=ClusterNews(ask, lambda: None, lambda: USUAL))
+    gate = gate_of(new_token("alice")[1], news=ClusterNews(ask, lambda: None, lambda: DEFAULT_TIMING))
     unknown, _ = new_token("alice")
     assert await gate.decide(HERE, unknown) == gate.look(HERE, unknown) == BAD_TOKEN
     assert len(asked) == 1
@@ -92,7 +92,9 @@ async def test_the_cluster_is_asked_only_once_about_a_token_that_it_lacks():
 async def test_a_node_with_users_gets_its_news_before_the_first_caller_comes(autojump_clock):
     codes = [Code.OK, Code.UNAVAILABLE]
     text, token = new_token("alice")
-    news = ClusterNews(lambda question, answered: answered(codes.pop(), b""), lambda: None, lambda: USUAL)
+    news = ClusterNews(
+        lambda question, answered: answered(codes.pop(), b""), lambda: None, lambda: DEFAULT_TIMING
+    )
     gate = gate_of(token, news=news)
     assert gate.look(HERE, text) is None
     with trio.move_on_after(10):
@@ -100,7 +102,7 @@ async def test_a_node_with_users_gets_its_news_before_the_first_caller_comes(aut
     assert isinstance(gate.look(HERE, text), Caller)
 
 
-def gate_without_news(timing=USUAL):
+def gate_without_news(timing=DEFAULT_TIMING):
     news = ClusterNews(
         lambda question, answered: answered(Code.UNAVAILABLE, b""), lambda: None, lambda: timing
     )

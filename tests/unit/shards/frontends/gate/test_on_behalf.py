@@ -10,24 +10,24 @@ from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM
 from quorate.router.links.tlslink import accept_secured
 from quorate.router.tls.certificates import Credentials
-from quorate.router.wire.connection import Seen, Welcome, decode_hello, encode_hello, encode_welcome
+from quorate.router.wire.connection import SeenState, Welcome, decode_hello, encode_hello, encode_welcome
 from quorate.router.wire.frames import HEADER_BYTES, VERSION
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.frontends.gate.on_behalf import dial_for, introduced, on_behalf_of
-from quorate.shards.frontends.gate.relayed import label_of, relayed_caller
+from quorate.shards.frontends.gate.on_behalf import caller_from_hello, dial_for, on_behalf_of
+from quorate.shards.frontends.gate.relayed import label_of, read_relayed_caller
 
 FAR = Caller("far", "a:b " + "é" * 60, "id")
 NODE, USER = Caller("near", "n1", is_trusted=True), Caller("near", "bob")
 
 
-@pytest.mark.parametrize("seen", [None, Seen(bytes(16), [bytes(16)], [(1, 2)])])
+@pytest.mark.parametrize("seen", [None, SeenState(bytes(16), [bytes(16)], [(1, 2)])])
 def test_only_a_node_can_connect_on_behalf_of_a_user(seen):
     text = on_behalf_of(FAR)
     hello = decode_hello(encode_hello("", token=text, seen=seen, caller_address="far")[HEADER_BYTES:])
     assert hello.seen == seen
-    assert introduced(NODE, hello, is_from_node=False) == (FAR._replace(via="near"), "")
-    assert introduced(USER, hello, is_from_node=False) == (USER, text)
-    assert introduced(USER, hello, is_from_node=True) == (Caller("far", "bob", via="near"), text)
+    assert caller_from_hello(NODE, hello, is_from_node=False) == (FAR._replace(via="near"), "")
+    assert caller_from_hello(USER, hello, is_from_node=False) == (USER, text)
+    assert caller_from_hello(USER, hello, is_from_node=True) == (Caller("far", "bob", via="near"), text)
 
 
 @pytest.mark.parametrize("narrows", [False, True])
@@ -57,7 +57,7 @@ async def test_a_client_sees_the_welcome_only_of_a_node_that_narrows_its_rights(
                 await link.receive()
         link.close()
         nursery.cancel_scope.cancel()
-    assert introduced(NODE, greetings[0], is_from_node=False) == (FAR._replace(via="near"), "")
+    assert caller_from_hello(NODE, greetings[0], is_from_node=False) == (FAR._replace(via="near"), "")
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ async def test_only_a_label_with_the_key_names_a_relayed_caller(label, caller):
     near, far = map(trio.SocketStream, trio.socket.socketpair())
     async with near, far:
         await far.send_all(label + b"\0greeting")
-        assert await relayed_caller(near, Caller("near"), b"key") == caller
+        assert await read_relayed_caller(near, Caller("near"), b"key") == caller
         assert await near.receive_some() == b"\0greeting"
 
 
@@ -77,4 +77,4 @@ async def test_a_connection_that_was_meant_for_a_process_with_another_key_is_ref
     async with near, far:
         await far.send_all(label_of("far", b"other key"))
         with pytest.raises(OSError, match="meant for another process"):
-            await relayed_caller(near, Caller("near"), b"key")
+            await read_relayed_caller(near, Caller("near"), b"key")

@@ -16,7 +16,7 @@ import quorate
 import quorate.blocking
 from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
-from quorate.router.client.fleet import MANY_CLIENTS
+from quorate.router.client.fleet import SHARED_READER_CLIENTS_MIN
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import SYSTEM, open_stream
 from quorate.router.links.tlslink import dial_secured
@@ -76,7 +76,7 @@ async def test_a_client_sends_and_receives_more_than_a_socket_holds(address: str
 @pytest.mark.cluster
 async def test_the_reader_of_many_clients_receives_large_answers(address: str, certs: Path) -> None:
     async with AsyncExitStack() as stack:
-        for _ in range(MANY_CLIENTS):
+        for _ in range(SHARED_READER_CLIENTS_MIN):
             connecting = quorate.connect(f"quorate://{address}", tls=files(certs, "alice"))
             client = await stack.enter_async_context(connecting)
         for size in (1, 16_384, 65_536, 900_000):

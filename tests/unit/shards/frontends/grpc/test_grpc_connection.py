@@ -11,8 +11,6 @@ import pytest
 
 from quorate.shards.frontends.grpc.wire.connection import (
     ACK,
-    CHORES_MAX,
-    CHORES_PER_S,
     CONTINUATION,
     DATA,
     END_HEADERS,
@@ -26,6 +24,8 @@ from quorate.shards.frontends.grpc.wire.connection import (
     INFLATED_MESSAGES,
     LARGE_BYTES_MAX,
     MESSAGE_BYTES_MAX,
+    OVERHEAD_FRAMES_MAX,
+    OVERHEAD_FRAMES_PER_S,
     PADDED,
     PING,
     PING_S,
@@ -46,7 +46,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     Call,
     Http2Connection,
     NotHttp2,
-    frame,
+    encode_frame,
 )
 from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.grpcclient import GrpcClient, Reply, prefixed
@@ -80,7 +80,7 @@ class Server:
             if message is not None:
                 self.received.setdefault(call.stream, []).append(message)
                 if takes and not is_end and call.request.is_grpc:
-                    self.connection.taken(call, message)
+                    self.connection.mark_taken(call, message)
             elif not is_end:
                 self.cancelled.append(call.stream)
             if is_end:
@@ -118,7 +118,7 @@ def frames(data: bytes) -> list[tuple[int, int, int, bytes]]:
 def greeted() -> Server:
     """A server whose client has greeted it, and has got its greeting."""
     server = Server()
-    server.take(PREFACE + frame(SETTINGS, 0, 0, b""))
+    server.take(PREFACE + encode_frame(SETTINGS, 0, 0, b""))
     sent(server.connection)
     return server
 
@@ -131,7 +131,9 @@ def block(*more: tuple[bytes, bytes], without: bytes = b"") -> bytes:
 
 def asked(stream: int, message: bytes = b"hi", flags: int = END_STREAM) -> bytes:
     """A call with one message."""
-    return frame(HEADERS, END_HEADERS, stream, block()) + frame(DATA, flags, stream, prefixed(message))
+    return encode_frame(HEADERS, END_HEADERS, stream, block()) + encode_frame(
+        DATA, flags, stream, prefixed(message)
+    )
 
 
 def break_it(server: Server, data: bytes) -> int:
@@ -225,9 +227,9 @@ def test_an_answer_before_the_client_has_sent_all_ends_the_call() -> None:
 @pytest.mark.parametrize(
     "late",
     [
-        frame(DATA, END_STREAM, 1, b""),
-        frame(DATA, 0, 1, b"more"),
-        frame(HEADERS, END_HEADERS | END_STREAM, 1, b""),
+        encode_frame(DATA, END_STREAM, 1, b""),
+        encode_frame(DATA, 0, 1, b"more"),
+        encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, b""),
     ],
     ids=["the end", "data", "trailers"],
 )
@@ -248,17 +250,19 @@ def test_frames_that_follow_the_end_of_a_stream_are_discarded(late: bytes, how: 
 def test_any_number_of_calls_may_be_answered_before_their_clients_end_them() -> None:
     server = greeted()
     headers = block()
-    for stream in range(1, 2 * CHORES_MAX + 10, 2):
-        server.take(frame(HEADERS, END_HEADERS, stream, headers) + frame(DATA, 0, stream, prefixed(b"")))
+    for stream in range(1, 2 * OVERHEAD_FRAMES_MAX + 10, 2):
+        server.take(
+            encode_frame(HEADERS, END_HEADERS, stream, headers) + encode_frame(DATA, 0, stream, prefixed(b""))
+        )
         server.connection.end(server.calls.pop(stream))
-        server.take(frame(DATA, END_STREAM, stream, b""))
+        server.take(encode_frame(DATA, END_STREAM, stream, b""))
 
 
 @pytest.mark.parametrize("name", [b"authorization", b"token"])
 @pytest.mark.parametrize("scheme", [b"", b"Bearer ", b"bearer ", b"BEARER  "])
 def test_the_scheme_before_a_token_has_any_letter_case(name: bytes, scheme: bytes) -> None:
     server = greeted()
-    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, block((name, scheme + b"Secret"))))
+    server.take(encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, block((name, scheme + b"Secret"))))
     assert server.calls[1].request.token == "Secret"
 
 
@@ -377,7 +381,7 @@ def test_a_wrong_message_fails_its_call_alone(sending: bytes, status: int) -> No
 )
 def test_a_malformed_request_ends_only_its_stream(headers: bytes) -> None:
     server = greeted()
-    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, headers) + asked(3))
+    server.take(encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, headers) + asked(3))
     assert (RST_STREAM, 0, 1, PROTOCOL_ERROR.to_bytes(4, "big")) in frames(sent(server.connection))
     assert server.received == {3: [b"hi"]}
 
@@ -385,8 +389,8 @@ def test_a_malformed_request_ends_only_its_stream(headers: bytes) -> None:
 def test_a_body_has_the_length_that_was_announced() -> None:
     server = greeted()
     for stream, length in ((1, b"6"), (3, b"7"), (5, b"8")):
-        headers = frame(HEADERS, END_HEADERS, stream, block((b"content-length", length)))
-        server.take(headers + frame(DATA, END_STREAM, stream, prefixed(b"hi")))
+        headers = encode_frame(HEADERS, END_HEADERS, stream, block((b"content-length", length)))
+        server.take(headers + encode_frame(DATA, END_STREAM, stream, prefixed(b"hi")))
     assert server.received == {3: [b"hi"]}
     assert server.cancelled == [1, 5]
 
@@ -394,32 +398,35 @@ def test_a_body_has_the_length_that_was_announced() -> None:
 @pytest.mark.parametrize(
     ("data", "code"),
     [
-        (frame(DATA, 0, 1, b""), PROTOCOL_ERROR),
-        (frame(HEADERS, END_HEADERS, 2, block()), PROTOCOL_ERROR),
+        (encode_frame(DATA, 0, 1, b""), PROTOCOL_ERROR),
+        (encode_frame(HEADERS, END_HEADERS, 2, block()), PROTOCOL_ERROR),
         (asked(5) + asked(3), PROTOCOL_ERROR),
-        (asked(1) + frame(HEADERS, END_HEADERS | END_STREAM, 1, block()), STREAM_CLOSED),
-        (frame(HEADERS, END_HEADERS, 1, b"\xff\xff"), 9),
-        (frame(HEADERS, 0, 1, b"") + frame(PING, 0, 0, bytes(8)), PROTOCOL_ERROR),
-        (frame(HEADERS, 0, 1, b"") + frame(CONTINUATION, 0, 3, b"x"), PROTOCOL_ERROR),
-        (frame(HEADERS, 0, 1, b"") + frame(CONTINUATION, 0, 1, b""), ENHANCE_YOUR_CALM),
-        (frame(HEADERS, 0, 1, b"") + frame(CONTINUATION, 0, 1, bytes(16384)) * 3, ENHANCE_YOUR_CALM),
-        (frame(CONTINUATION, 0, 1, b""), PROTOCOL_ERROR),
-        (frame(HEADERS, PADDED, 1, b"\x09abc"), PROTOCOL_ERROR),
-        (frame(HEADERS, PADDED, 1, b""), FRAME_SIZE_ERROR),
-        (frame(PUSH_PROMISE, 0, 1, bytes(4)), PROTOCOL_ERROR),
-        (frame(PING, 0, 0, bytes(7)), FRAME_SIZE_ERROR),
-        (frame(PING, 0, 1, bytes(8)), PROTOCOL_ERROR),
-        (frame(PRIORITY, 0, 1, bytes(4)), FRAME_SIZE_ERROR),
-        (frame(RST_STREAM, 0, 1, bytes(4)), PROTOCOL_ERROR),
-        (frame(SETTINGS, 0, 0, bytes(5)), FRAME_SIZE_ERROR),
-        (frame(SETTINGS, ACK, 0, bytes(6)), FRAME_SIZE_ERROR),
-        (frame(SETTINGS, 0, 0, struct.pack(">HI", 2, 2)), PROTOCOL_ERROR),
-        (frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 1 << 31)), FLOW_CONTROL_ERROR),
-        (frame(SETTINGS, 0, 0, struct.pack(">HI", 5, 100)), PROTOCOL_ERROR),
-        (frame(WINDOW_UPDATE, 0, 0, bytes(4)), PROTOCOL_ERROR),
-        (frame(WINDOW_UPDATE, 0, 0, b"\x7f\xff\xff\xff"), FLOW_CONTROL_ERROR),
-        (frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\1"), PROTOCOL_ERROR),
-        (frame(DATA, 0, 1, bytes(16385)), FRAME_SIZE_ERROR),
+        (asked(1) + encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, block()), STREAM_CLOSED),
+        (encode_frame(HEADERS, END_HEADERS, 1, b"\xff\xff"), 9),
+        (encode_frame(HEADERS, 0, 1, b"") + encode_frame(PING, 0, 0, bytes(8)), PROTOCOL_ERROR),
+        (encode_frame(HEADERS, 0, 1, b"") + encode_frame(CONTINUATION, 0, 3, b"x"), PROTOCOL_ERROR),
+        (encode_frame(HEADERS, 0, 1, b"") + encode_frame(CONTINUATION, 0, 1, b""), ENHANCE_YOUR_CALM),
+        (
+            encode_frame(HEADERS, 0, 1, b"") + encode_frame(CONTINUATION, 0, 1, bytes(16384)) * 3,
+            ENHANCE_YOUR_CALM,
+        ),
+        (encode_frame(CONTINUATION, 0, 1, b""), PROTOCOL_ERROR),
+        (encode_frame(HEADERS, PADDED, 1, b"\x09abc"), PROTOCOL_ERROR),
+        (encode_frame(HEADERS, PADDED, 1, b""), FRAME_SIZE_ERROR),
+        (encode_frame(PUSH_PROMISE, 0, 1, bytes(4)), PROTOCOL_ERROR),
+        (encode_frame(PING, 0, 0, bytes(7)), FRAME_SIZE_ERROR),
+        (encode_frame(PING, 0, 1, bytes(8)), PROTOCOL_ERROR),
+        (encode_frame(PRIORITY, 0, 1, bytes(4)), FRAME_SIZE_ERROR),
+        (encode_frame(RST_STREAM, 0, 1, bytes(4)), PROTOCOL_ERROR),
+        (encode_frame(SETTINGS, 0, 0, bytes(5)), FRAME_SIZE_ERROR),
+        (encode_frame(SETTINGS, ACK, 0, bytes(6)), FRAME_SIZE_ERROR),
+        (encode_frame(SETTINGS, 0, 0, struct.pack(">HI", 2, 2)), PROTOCOL_ERROR),
+        (encode_frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 1 << 31)), FLOW_CONTROL_ERROR),
+        (encode_frame(SETTINGS, 0, 0, struct.pack(">HI", 5, 100)), PROTOCOL_ERROR),
+        (encode_frame(WINDOW_UPDATE, 0, 0, bytes(4)), PROTOCOL_ERROR),
+        (encode_frame(WINDOW_UPDATE, 0, 0, b"\x7f\xff\xff\xff"), FLOW_CONTROL_ERROR),
+        (encode_frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\1"), PROTOCOL_ERROR),
+        (encode_frame(DATA, 0, 1, bytes(16385)), FRAME_SIZE_ERROR),
     ],
 )
 def test_a_broken_rule_of_the_connection_ends_it_with_the_reason(data: bytes, code: int) -> None:
@@ -434,7 +441,7 @@ def zipped(message: bytes) -> bytes:
 
 
 def asked_zipped(stream: int, data: bytes, flags: int = END_STREAM) -> bytes:
-    return frame(HEADERS, END_HEADERS, stream, block(GZIP)) + frame(DATA, flags, stream, data)
+    return encode_frame(HEADERS, END_HEADERS, stream, block(GZIP)) + encode_frame(DATA, flags, stream, data)
 
 
 def test_a_stream_carries_any_number_of_compressed_and_plain_messages() -> None:
@@ -486,7 +493,7 @@ def test_inflated_bytes_count_as_held_by_the_call_and_the_connection() -> None:
 def test_calls_that_are_cancelled_at_once_inflate_no_more_than_others() -> None:
     data = zipped(bytes(MESSAGE_BYTES_MAX))
     streams = range(1, 2 * INFLATED_MESSAGES + 20, 2)
-    burst = b"".join(asked_zipped(one, data) + frame(RST_STREAM, 0, one, bytes(4)) for one in streams)
+    burst = b"".join(asked_zipped(one, data) + encode_frame(RST_STREAM, 0, one, bytes(4)) for one in streams)
     events = greeted().connection.receive(burst, 100.0)
     assert sum(len(message or b"") for _, message, _ in events) == HELD_BYTES_MAX
 
@@ -495,10 +502,10 @@ def test_a_lowered_bound_lets_larger_messages_wait_until_it_is_restored() -> Non
     connection = greeted().connection
     connection.inflated_bytes_max = 4096
     burst = asked_zipped(1, zipped(bytes(100_000))) + asked_zipped(3, zipped(bytes(3000)) * 2, 0)
-    burst += frame(DATA, END_STREAM, 3, prefixed(b"last")) + asked_zipped(5, zipped(bytes(5000)))
+    burst += encode_frame(DATA, END_STREAM, 3, prefixed(b"last")) + asked_zipped(5, zipped(bytes(5000)))
     events = connection.receive(burst, 100.0)
     assert [(call.stream, message) for call, message, _ in events] == [(3, bytes(3000))]
-    first, second, refused = connection.under_way()
+    first, second, refused = connection.active_calls()
     assert min(first.held, second.held, refused.held) > 4096 and not connection.resume()
     connection.fail(refused, Status.UNAUTHENTICATED, "")
     connection.inflated_bytes_max = MESSAGE_BYTES_MAX
@@ -525,7 +532,7 @@ def test_a_client_that_sends_beyond_its_window_loses_the_call() -> None:
     server = greeted()
     server.take(asked(1, b"", 0), takes=False)
     for _ in range(4):
-        server.take(frame(DATA, 0, 1, prefixed(bytes(16379))), takes=False)
+        server.take(encode_frame(DATA, 0, 1, prefixed(bytes(16379))), takes=False)
     assert server.cancelled == [1]
     assert frames(sent(server.connection))[-1][3] == FLOW_CONTROL_ERROR.to_bytes(4, "big")
 
@@ -541,7 +548,7 @@ def test_a_stream_gets_more_room_only_when_its_messages_are_taken() -> None:
     held = server.received[stream]
     assert sum(map(len, held)) <= 65535 + 1000
     for message in held:
-        server.connection.taken(server.calls[stream], message)
+        server.connection.mark_taken(server.calls[stream], message)
     exchange(client, server)
     assert len(server.received[stream]) == 100
 
@@ -555,7 +562,7 @@ def test_only_some_large_messages_are_on_their_way_at_a_time_and_all_arrive() ->
     while len(server.received) < len(streams):
         server.take(client.take())
         client.receive(sent(server.connection))
-        under_way = server.connection.under_way()
+        under_way = server.connection.active_calls()
         held = max(held, sum(call.held for call in under_way))
         for call in under_way:
             if call.stream in server.ended:
@@ -581,9 +588,9 @@ def test_a_client_cannot_have_more_held_than_the_limit() -> None:
     server = greeted()
     stream = 1
     while not server.cancelled:
-        server.take(asked(stream, bytes(16379)) + frame(WINDOW_UPDATE, 0, 0, b"\0\0\xff\xff"))
+        server.take(asked(stream, bytes(16379)) + encode_frame(WINDOW_UPDATE, 0, 0, b"\0\0\xff\xff"))
         stream += 2
-    under_way = server.connection.under_way()
+    under_way = server.connection.active_calls()
     assert sum(call.held for call in under_way) <= HELD_BYTES_MAX
     assert len(under_way) == HELD_BYTES_MAX // 16384
     assert TOO_MANY_REQUESTS.encode() in sent(server.connection)
@@ -602,8 +609,10 @@ def test_large_messages_of_calls_that_wait_for_long_let_others_come() -> None:
 def test_too_many_headers_end_only_their_call() -> None:
     server, encoder = greeted(), hpack.Encoder()
     large = encoder.encode([*REQUEST, *[(b"a", b"b" * 1000)] * 20, (b"token", b"last")])
-    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, large))
-    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 3, encoder.encode([*REQUEST, (b"token", b"last")])))
+    server.take(encode_frame(HEADERS, END_HEADERS | END_STREAM, 1, large))
+    server.take(
+        encode_frame(HEADERS, END_HEADERS | END_STREAM, 3, encoder.encode([*REQUEST, (b"token", b"last")]))
+    )
     assert [(call.stream, call.request.token) for call in server.calls.values()] == [(3, "last")]
 
 
@@ -661,7 +670,7 @@ def test_calls_take_turns_to_send() -> None:
 def test_too_many_calls_at_a_time_are_refused_so_that_the_client_can_try_again() -> None:
     server = greeted()
     for stream in range(1, 2 * STREAMS_MAX + 3, 2):
-        server.take(frame(HEADERS, END_HEADERS, stream, block()))
+        server.take(encode_frame(HEADERS, END_HEADERS, stream, block()))
     assert server.connection.calls == STREAMS_MAX
     found = [one for one in frames(sent(server.connection)) if one[0] == RST_STREAM]
     assert found == [(RST_STREAM, 0, 2 * STREAMS_MAX + 1, REFUSED_STREAM.to_bytes(4, "big"))]
@@ -680,28 +689,28 @@ def test_work_without_a_purpose_comes_at_a_limited_rate(kind: str) -> None:
         if kind == "cancelled calls":
             first, stream = stream + 2, stream + 2 * number
             return b"".join(
-                asked(one) + frame(RST_STREAM, 0, one, bytes(4)) for one in range(first, stream + 1, 2)
+                asked(one) + encode_frame(RST_STREAM, 0, one, bytes(4)) for one in range(first, stream + 1, 2)
             )
         if kind == "closed streams":
             server.connection.fail(server.calls[1], 1, "")
-            return frame(DATA, 0, 1, b"") * number
+            return encode_frame(DATA, 0, 1, b"") * number
         frames = {
-            "settings": frame(SETTINGS, 0, 0, b""),
-            "priorities": frame(PRIORITY, 0, 3, bytes(5)),
-            "empty data": frame(DATA, 0, 1, b""),
+            "settings": encode_frame(SETTINGS, 0, 0, b""),
+            "priorities": encode_frame(PRIORITY, 0, 3, bytes(5)),
+            "empty data": encode_frame(DATA, 0, 1, b""),
         }
         return frames[kind] * number
 
     for _ in range(50):  # Slowly, they may go on for ever.
         server.now += 1
-        server.take(chores(CHORES_PER_S // 2))
+        server.take(chores(OVERHEAD_FRAMES_PER_S // 2))
         sent(server.connection)
-    assert break_it(server, chores(2 * CHORES_MAX + 1)) == ENHANCE_YOUR_CALM
+    assert break_it(server, chores(2 * OVERHEAD_FRAMES_MAX + 1)) == ENHANCE_YOUR_CALM
 
 
 def test_pings_are_answered_unless_they_come_too_often() -> None:
     server = greeted()
-    ping = frame(PING, 0, 0, b"12345678")
+    ping = encode_frame(PING, 0, 0, b"12345678")
     for _ in range(5):
         server.now += PING_S
         server.take(ping)
@@ -720,7 +729,7 @@ def test_a_ping_after_each_answer_is_no_misuse() -> None:
         server.take(asked(stream))
         server.connection.answer(server.calls[stream], b"")
         assert (DATA, 0, stream, prefixed(b"")) in frames(sent(server.connection))
-        server.take(frame(PING, 0, 0, bytes(8)))
+        server.take(encode_frame(PING, 0, 0, bytes(8)))
 
 
 def test_a_node_that_leaves_finishes_what_it_has_begun() -> None:
@@ -765,16 +774,16 @@ def test_damaged_conversations_end_in_an_error_or_go_on_within_the_limits(seed: 
             payload = random.randbytes(random.choice((4, 4, 5, 6, 8, 8, 12)))
         named = random.choice((stream, stream, random.randrange(1, stream + 1), 0))
         try:
-            server.take(frame(kind, flags, named, payload), takes=random.random() < 0.5)
+            server.take(encode_frame(kind, flags, named, payload), takes=random.random() < 0.5)
         except Broken:
             assert frames(sent(server.connection))[-1][0] == GOAWAY
             return
-        for call in random.sample(server.connection.under_way(), min(1, server.connection.calls)):
+        for call in random.sample(server.connection.active_calls(), min(1, server.connection.calls)):
             action = random.choice((server.connection.send, server.connection.answer))
             action(call, random.randbytes(random.choice((0, 10, 100_000))))
         if random.random() < 0.5:
             sent(server.connection)
-    under_way = server.connection.under_way()
-    assert sum(call.held for call in under_way) == server.connection._held
-    assert sum(call.unsent_bytes for call in under_way) == server.connection._unsent
-    assert server.connection._large == sum(call.large_bytes for call in under_way)
+    under_way = server.connection.active_calls()
+    assert sum(call.held for call in under_way) == server.connection._held_bytes
+    assert sum(call.unsent_bytes for call in under_way) == server.connection._unsent_bytes
+    assert server.connection._large_bytes == sum(call.large_bytes for call in under_way)

@@ -20,8 +20,8 @@ from quorate.shards.frontends.grpc.wire.headers import (
     Decoder,
     Encoder,
     decode_huffman,
+    encode_literal,
     encode_text,
-    literal,
 )
 
 HUFFMAN = HuffmanEncoder(REQUEST_CODES, REQUEST_CODES_LENGTH)
@@ -102,7 +102,7 @@ def test_a_wrong_block_is_refused_with_the_reason(block: bytes, reason: str) -> 
 
 def test_a_small_block_cannot_grow_to_any_number_of_headers() -> None:
     """A byte may name a field of 4 KiB that the client has sent once."""
-    block = literal(b"a", b"b" * 4000, 0x40) + b"\xbe" * 10_000
+    block = encode_literal(b"a", b"b" * 4000, 0x40) + b"\xbe" * 10_000
     with pytest.raises(BadHeaders, match=str(LIST_BYTES_MAX)):
         decoded(block)
 
@@ -127,7 +127,7 @@ def test_a_client_understands_any_order_of_answers(seed: int) -> None:
             encoder.limit_table(0)
             client.max_allowed_table_size = 0
         elif step == 1:
-            assert client.decode(encoder.plain(404, b"text/plain", 9))[0] == (":status", "404")
+            assert client.decode(encoder.encode_plain(404, b"text/plain", 9))[0] == (":status", "404")
         elif step == 2:
             found = client.decode(encoder.begin() + encoder.end(5, "not found"))
             assert found == [*kind, ("grpc-status", "5"), ("grpc-message", "not found")]

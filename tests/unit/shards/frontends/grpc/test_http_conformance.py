@@ -13,7 +13,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     SETTINGS,
     Broken,
     Http2Connection,
-    frame,
+    encode_frame,
 )
 from quorate.shards.frontends.grpc.wire.headers import Encoder
 from quorate.shards.frontends.grpc.wire.requests import Malformed, Request
@@ -26,7 +26,7 @@ def asked(target: bytes, headers: bytes = b"") -> PlainHttp:
     return http
 
 
-@pytest.mark.parametrize("first", [frame(PING, 0, 0, bytes(8)), frame(SETTINGS, ACK, 0, b"")])
+@pytest.mark.parametrize("first", [encode_frame(PING, 0, 0, bytes(8)), encode_frame(SETTINGS, ACK, 0, b"")])
 def test_a_connection_begins_with_the_clients_settings(first: bytes) -> None:
     with pytest.raises(Broken, match="must be SETTINGS"):
         Http2Connection().receive(PREFACE + first, 0.0)
@@ -64,7 +64,7 @@ def test_only_a_401_names_the_scheme_of_its_login(status: int) -> None:
     http = asked(b"/")
     http.begin_reply(http.call, status, b"text/plain", 0)
     assert (b"www-authenticate: Bearer" in http.take()) == (status == 401)
-    fields = hpack.Decoder().decode(Encoder().plain(status, b"text/plain", 0))
+    fields = hpack.Decoder().decode(Encoder().encode_plain(status, b"text/plain", 0))
     assert (("www-authenticate", "Bearer") in fields) == (status == 401)
 
 
@@ -96,4 +96,4 @@ def test_a_405_names_the_allowed_methods() -> None:
     http = asked(b"/")
     http.begin_reply(http.call, 405, b"text/plain", 0)
     assert b"allow: GET, POST\r\n" in http.take()
-    assert ("allow", "GET, POST") in hpack.Decoder().decode(Encoder().plain(405, b"text/plain", 0))
+    assert ("allow", "GET, POST") in hpack.Decoder().decode(Encoder().encode_plain(405, b"text/plain", 0))

@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 
 from quorate.ops.cli.exits import UNAVAILABLE, Failure
-from quorate.ops.commands.cluster.condition import Condition, title
+from quorate.ops.commands.cluster.condition import HealthCheck, format_title
 from quorate.ops.commands.cluster.status import check_leaders, check_replicas
 from quorate.primitives.errors import Unavailable
 from quorate.router.links.tlslink import NEEDS_TLS
-from quorate.router.tls import CLOSED_EARLY, IS_PLAIN
+from quorate.router.tls import CLOSED_EARLY, NO_TLS_TEXT
 from quorate.router.tls.certificates import _ALERTS, REVOKED
-from quorate.shards.engine.health.verdict import reasons
+from quorate.shards.engine.health.verdict import collect_findings
 from quorate.shards.engine.health.wording import Reason
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
-from quorate.shards.frontends.monitoring.observer import Observed
+from quorate.shards.frontends.monitoring.observer import PollResult
 from tests.helpers.node_answers import NODE, answer
 
 NODES = [
@@ -27,7 +27,7 @@ NODES = [
 
 def overview(answers: Mapping[int, Any], replicas: Mapping[int, Sequence[int]]) -> Overview:
     found = Overview("n1")
-    found.take(0, NODES, {1, 2}, Observed(answers, replicas=replicas))
+    found.take(0, NODES, {1, 2}, PollResult(answers, replicas=replicas))
     return found
 
 
@@ -45,7 +45,7 @@ def test_a_node_whose_name_was_taken_is_never_to_be_started_again(name: str, is_
     """Group 0 has no leader that could tell which nodes are lost."""
     found = Overview("n1")
     nodes = [*NODES[:2], {**NODES[2], "name": name}, NODES[3]]
-    found.take(0, nodes, {1, 2}, Observed({1: answer((0, "follower", None))}, replicas={0: (1, 3, 4)}))
+    found.take(0, nodes, {1, 2}, PollResult({1: answer((0, "follower", None))}, replicas={0: (1, 3, 4)}))
     (away,) = [one["text"] for one in found.sections["health"] if "not responding" in one["text"]]
     assert (name in away, "n4" in away) == (is_named, True)
 
@@ -62,7 +62,7 @@ def test_a_cut_link_is_named_at_every_node_and_no_node_may_stop_or_be_replaced(a
     for node, one in answers.items():
         one["status"]["nodes"] = [{"node": peer, "connected": peer in connected[node]} for peer in connected]
     found = Overview(f"n{asked}")
-    found.take(0, NODES[:3], connected[asked], Observed(answers, replicas={1: (1, 2, 3)}))
+    found.take(0, NODES[:3], connected[asked], PollResult(answers, replicas={1: (1, 2, 3)}))
     assert found.incomplete == [1]
     (reason,) = [one for one in found.sections["health"] if one["weight"] == "warning"]
     assert {"n1", "n2", "both", "up"} <= set(reason["text"].split())
@@ -85,7 +85,7 @@ def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
     """The first release tells no level, and does not know the question."""
     nodes = [{**node, "level": {1: 5, 2: 1, 3: None}.get(node["node"])} for node in NODES[:3]]
     found = Overview("n1")
-    found.take(0, nodes, {1, 2}, Observed({1: answer((0, "leader", 1))}, replicas={0: (1, 2, 3)}))
+    found.take(0, nodes, {1, 2}, PollResult({1: answer((0, "leader", 1))}, replicas={0: (1, 2, 3)}))
     health = {reason["text"]: reason["weight"] for reason in found.sections["health"]}
     assert health == {"n2 runs an older release.": "info", "n3 is not responding.": "warning"}
 
@@ -104,7 +104,7 @@ def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
         nodes = [{**node, "level": known} for node, known in zip(NODES, levels, strict=False)]
         found = Overview("n1")
         answers = {1: answer((0, "leader", 1)), 2: answer((0, "follower", 1))}
-        found.take(0, nodes, {1, 2}, Observed(answers, {**cluster, "level": level}, replicas={0: (1, 2)}))
+        found.take(0, nodes, {1, 2}, PollResult(answers, {**cluster, "level": level}, replicas={0: (1, 2)}))
         texts = [reason["more"] for reason in found.sections["health"]]
         assert any(text.startswith("`quorate cluster upgrade` switches") for text in texts) == is_named
 
@@ -115,7 +115,7 @@ def test_status_fails_if_any_group_of_the_cluster_has_no_leader() -> None:
     with pytest.raises(Failure, match="no leader in group 7, 8") as failure:
         check_leaders(status)
     assert failure.value.code == UNAVAILABLE
-    assert title(status).endswith("2 of 5 nodes up, 7 of 9 groups with a leader.")
+    assert format_title(status).endswith("2 of 5 nodes up, 7 of 9 groups with a leader.")
     check_leaders({**status, "led": {"groups": 9, "leaderless": []}})
 
 
@@ -130,7 +130,7 @@ def test_a_status_that_fails_does_not_call_the_cluster_healthy() -> None:
     unready["status"]["ready"] = False
     found = Overview("n1")
     found.take(
-        0, NODES[:2], {1, 2}, Observed({1: unready, 2: answer((0, "leader", 2))}, replicas={0: (1, 2)})
+        0, NODES[:2], {1, 2}, PollResult({1: unready, 2: answer((0, "leader", 2))}, replicas={0: (1, 2)})
     )
     assert [one["text"] for one in found.sections["health"]] == ["The node that answers is not ready."]
 
@@ -149,7 +149,7 @@ def test_a_group_that_is_not_in_place_is_named(told, weight, may_stop) -> None:
     leader["status"].update(told)
     found = Overview("n1")
     found.take(
-        0, NODES[:2], {1, 2}, Observed({1: answer((1, "follower", 2)), 2: leader}, replicas={1: (1, 2)})
+        0, NODES[:2], {1, 2}, PollResult({1: answer((1, "follower", 2)), 2: leader}, replicas={1: (1, 2)})
     )
     [reason] = found.sections["health"]
     assert (reason["weight"], reason["text"][:8], not found.incomplete) == (weight, "Group 1:", may_stop)
@@ -169,8 +169,8 @@ def test_a_replica_must_reach_what_was_committed_a_while_ago(reached, said) -> N
         leader, follower = answer((1, "leader", 1)), answer((1, "follower", 1))
         leader["status"]["groups"][0].update(commit=commit, applied=commit)
         follower["status"]["groups"][0].update(commit=applied, applied=applied)
-        found.take(now_s, NODES[:2], {1, 2}, Observed({1: leader, 2: follower}, replicas={1: (1, 2)}))
-    assert found.incomplete == found.progress.unproven == [1] * len(said)
+        found.take(now_s, NODES[:2], {1, 2}, PollResult({1: leader, 2: follower}, replicas={1: (1, 2)}))
+    assert found.incomplete == found.progress.unproven_groups == [1] * len(said)
     assert [one["text"] for one in found.sections["health"]] == said
 
 
@@ -183,7 +183,7 @@ def test_a_replica_that_receives_a_snapshot_is_late_but_not_stuck() -> None:
         follower["status"]["copies"] = [
             {"group": 1, "move": None, "bytes": 600 << 20, "copied": parts << 20, "waits": False}
         ]
-        found.take(now_s, NODES[:2], {1, 2}, Observed({1: leader, 2: follower}, replicas={1: (1, 2)}))
+        found.take(now_s, NODES[:2], {1, 2}, PollResult({1: leader, 2: follower}, replicas={1: (1, 2)}))
         said = {one["text"]: one["more"] for one in found.sections["health"]}
         assert said["n2 is receiving the data of group 1."] == f"Copied: {parts} of 600 MiB."
         assert ("n2 is not catching up: group 1." in said) == is_stuck
@@ -226,7 +226,7 @@ async def test_the_version_of_a_peer_is_one_short_line_also_behind_a_broken_link
 
     nodes = [NODES[0], {**NODES[1], "connected": is_connected}]
     status = {"node": 1, "ready": True, "cluster": "c", "nodes": nodes}
-    condition = Condition(Connected(), ask_directly)
+    condition = HealthCheck(Connected(), ask_directly)
     await condition.ask(status, 1)
     assert condition.with_versions(status)["nodes"][1]["release"] == expected
 
@@ -247,7 +247,7 @@ def test_a_preferred_zone_without_nodes_is_named(zone, count) -> None:
         "nodes": [{**NODE, "labels": {"zone": "east"}}],
         "leader_zone": zone,
     }
-    found = shown(reasons("n1", [NODE], cluster=cluster))
+    found = shown(collect_findings("n1", [NODE], cluster=cluster))
     assert [text[:27] for _, text in found] == ["No node is in the zone west"] * count
 
 
@@ -266,13 +266,13 @@ def test_a_computer_without_a_zone_is_named_if_others_have_one(zones, named) -> 
         "replicas": 1,
         "nodes": nodes,
     }
-    assert [text[:14] for _, text in shown(reasons("n1", [NODE], cluster=cluster))] == named
+    assert [text[:14] for _, text in shown(collect_findings("n1", [NODE], cluster=cluster))] == named
 
 
 def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
     why = "cannot reach n2 at 10.0.0.2:7500: its certificate has expired"
     nodes = [{**NODE, "unreachable": {"n2": why}}, {**NODE, "name": "n2", "up": False}]
-    [(weight, text)] = shown(reasons("n1", nodes))
+    [(weight, text)] = shown(collect_findings("n1", nodes))
     assert weight == "warning"
     assert text.startswith(
         "n2 is not responding. Cannot reach n2 at 10.0.0.2:7500: its certificate has expired. "
@@ -287,33 +287,33 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
     ]
     text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
     text += " Repair the network between them, and stop no node until then."
-    assert shown(reasons("n1", nodes)) == [("warning", text)]
+    assert shown(collect_findings("n1", nodes)) == [("warning", text)]
 
 
-@pytest.mark.parametrize("why", [REVOKED, IS_PLAIN, NEEDS_TLS, *_ALERTS.values(), CLOSED_EARLY])
+@pytest.mark.parametrize("why", [REVOKED, NO_TLS_TEXT, NEEDS_TLS, *_ALERTS.values(), CLOSED_EARLY])
 def test_a_node_that_refuses_tls_needs_neither_a_repaired_network_nor_a_replacement(why: str) -> None:
     other = {**NODE, "name": "n2", "unreachable": {"n1": f"cannot reach n1: {why}"}}
     cut = [{**NODE, "unreachable": {"n2": "no answer"}}, other]
     away = [{**NODE, "unreachable": {"n2": f"cannot reach n2: {why}"}}, {**NODE, "name": "n2", "up": False}]
     for nodes in (cut, away):
-        [(_, text)] = shown(reasons("n1", nodes))
+        [(_, text)] = shown(collect_findings("n1", nodes))
         assert ("Correct the certificates" in text) == (why != CLOSED_EARLY)
         assert ("Repair the network" in text or "member replace" in text) == (why == CLOSED_EARLY)
 
 
 def test_warnings_of_a_node_are_passed_on() -> None:
     nodes = [{**NODE, "warnings": ["its audit log cannot be written"]}]
-    assert shown(reasons("n1", nodes)) == [("warning", "n1: its audit log cannot be written.")]
+    assert shown(collect_findings("n1", nodes)) == [("warning", "n1: its audit log cannot be written.")]
 
 
 def test_a_failed_backup_needs_attention() -> None:
     error = "quorate: cannot save /b: no space left on device"
     backup = {"node": "n2", "error": error, "saved": 1e9, "ended": 2e9}
-    [(weight, text)] = shown(reasons("n1", [NODE], settings={"backup": backup}))
+    [(weight, text)] = shown(collect_findings("n1", [NODE], settings={"backup": backup}))
     assert weight == "warning"
     assert "failed on n2: cannot save /b: no space left on device. " in text
     assert "2001-09-09 01:46 UTC" in text
-    assert not reasons("n1", [NODE], settings={"backup": {**backup, "error": None}})
+    assert not collect_findings("n1", [NODE], settings={"backup": {**backup, "error": None}})
 
 
 def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
@@ -326,7 +326,7 @@ def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
 
 
 def test_a_namespace_that_reached_its_quota_is_named() -> None:
-    found = shown(reasons("n1", [NODE], settings={"full": {"shop": ["waiting_calls"]}}))
+    found = shown(collect_findings("n1", [NODE], settings={"full": {"shop": ["waiting_calls"]}}))
     assert [text.split(". ")[0] for _, text in found] == [
         "The namespace 'shop' has reached its quota of waiting calls"
     ]
@@ -346,14 +346,14 @@ def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place
         "replicas": 3,
         "nodes": members,
     }
-    [(weight, text)] = shown(reasons("n1", [NODE], cluster=cluster))
+    [(weight, text)] = shown(collect_findings("n1", [NODE], cluster=cluster))
     assert (weight, text.split(".")[0]) == ("warning", "n2 is lost, and no node has taken its place")
     renamed = [members[0], {**members[1], "name": "n2.2", "node": 2}, {**members[2], "name": "n2"}]
-    [(weight, text)] = shown(reasons("n1", [NODE], cluster={**cluster, "nodes": renamed}))
+    [(weight, text)] = shown(collect_findings("n1", [NODE], cluster={**cluster, "nodes": renamed}))
     assert (weight, "`quorate member add`" in text) == ("warning", True)
     joined: list[dict[str, Any]] = [*members, {**NODE, "name": "n4", "state": "active", "replicas": 0}]
-    assert not reasons("n1", [NODE], cluster={**cluster, "nodes": joined})
-    stuck = shown(reasons("n1", [NODE], leaderless=[3], cluster={**cluster, "nodes": joined}))
+    assert not collect_findings("n1", [NODE], cluster={**cluster, "nodes": joined})
+    stuck = shown(collect_findings("n1", [NODE], leaderless=[3], cluster={**cluster, "nodes": joined}))
     assert [text.split(",")[0] for weight, text in stuck if weight == "warning"] == ["n2 is marked as lost"]
 
 
@@ -368,7 +368,7 @@ def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
     }
     cluster["nodes"] = [{**NODE, "replicas": 16, "connected": True}]
     for left, expected in ((2, [("warning", "Each group has only 1 of 3 copies")]), (0, [])):
-        found = shown(reasons("n1", [NODE], cluster={**cluster, "nodes_left": left}))
+        found = shown(collect_findings("n1", [NODE], cluster={**cluster, "nodes_left": left}))
         assert [(weight, text.split(".")[0]) for weight, text in found] == expected
 
 
@@ -387,7 +387,7 @@ def slow_call(second: int, node: str, **parts: float) -> dict[str, Any]:
 def test_a_node_that_answers_slowly_is_named_with_the_cause() -> None:
     slow = [slow_call(second, "n1", queue_ms=1, sync_ms=800, replication_ms=2) for second in range(3)]
     slow += [slow_call(second, "n2", queue_ms=1, sync_ms=2, replication_ms=900) for second in range(4)]
-    assert [text.split(". ")[0] for _, text in shown(reasons("n1", [NODE], slow=slow))] == [
+    assert [text.split(". ")[0] for _, text in shown(collect_findings("n1", [NODE], slow=slow))] == [
         "The disk of n1 is slow: 12 slow calls in the last minute",
         "Groups led by n2 are waiting for their followers: 16 slow calls in the last minute",
     ]
@@ -397,7 +397,7 @@ def test_neither_a_pause_nor_long_operations_nor_a_low_limit_make_a_node_slow() 
     slow = [slow_call(1, "n1", sync_ms=800) for _ in range(9)]
     slow += [slow_call(second, "n1", wait_ms=1, read_ms=900) for second in range(9)]
     slow += [slow_call(second, "n2", sync_ms=200) for second in range(9)]  # Of a node with --slow-ms 100.
-    assert not reasons("n1", [NODE], slow=slow)
+    assert not collect_findings("n1", [NODE], slow=slow)
 
 
 @pytest.mark.parametrize(("election_s", "count"), [(0.5, 2), (6, 0)])
@@ -414,7 +414,7 @@ def test_round_trips_that_fit_the_election_timeout_are_not_slow(election_s, coun
     }
     slow = [slow_call(second, "n1", wait_ms=1200, read_ms=1) for second in range(3)]
     slow += [slow_call(second, "n2", sync_ms=1, replication_ms=1200) for second in range(3)]
-    found = shown(reasons("n1", [NODE], cluster=cluster, slow=slow))
+    found = shown(collect_findings("n1", [NODE], cluster=cluster, slow=slow))
     assert ["are waiting for" in text for _, text in found] == [True] * count
 
 
@@ -426,7 +426,7 @@ def test_a_node_that_was_slow_is_healthy_again_after_a_minute() -> None:
         one["journal"]["slow"].append(line)
     found = Overview("n1")
     for now_s, is_slow in ((100, True), (150, True), (161, False)):
-        health = found.take(now_s, NODES, {1}, Observed({1: one}))["health"]
+        health = found.take(now_s, NODES, {1}, PollResult({1: one}))["health"]
         assert any("The disk of n1 is slow" in reason["text"] for reason in health) == is_slow
         one = answer((0, "leader", 1))
 
@@ -458,7 +458,7 @@ async def test_a_node_whose_link_is_full_of_a_snapshot_is_still_named_as_catchin
         return {2: status}
 
     status = {"node": 1, "ready": True, "cluster": "c", "nodes": NODES[:2]}
-    found = await Condition(Sender(), ask_directly).ask(status, 1)
+    found = await HealthCheck(Sender(), ask_directly).ask(status, 1)
     assert [reason["text"] for reason in found["health"]] == ["n2: catching up in group 9."]
 
 
@@ -477,7 +477,9 @@ def cluster_of(*states: str, **more: Any) -> dict[str, Any]:
     ("first", "text"), [("active", "Each group will have only 1 of 3 copies."), ("leaving", "No node stays")]
 )
 def test_removals_that_leave_one_node_or_none_need_attention(first: str, text: str, left: int) -> None:
-    worst = reasons("n1", [NODE], cluster=cluster_of(first, "leaving", "leaving", nodes_left=left))[0]
+    worst = collect_findings("n1", [NODE], cluster=cluster_of(first, "leaving", "leaving", nodes_left=left))[
+        0
+    ]
     assert (worst.weight, worst.text[: len(text)]) == ("warning", text)
 
 
@@ -485,7 +487,7 @@ def test_removals_that_leave_one_node_or_none_need_attention(first: str, text: s
 def test_removals_of_all_groups_need_attention(emptied: list[int], count: int) -> None:
     """Group 3 is gone already."""
     groups = [{"group": group, "behind": 0} for group in range(3)]
-    found = reasons(
+    found = collect_findings(
         "n1", [NODE], groups=groups, cluster=cluster_of("active", groups=2, emptied_groups=emptied)
     )
     assert [one.text[:14] for one in found] == ["No group stays"] * count
@@ -499,7 +501,7 @@ def test_half_of_the_nodes_down_blocks_calls_only_without_a_majority(placed, ans
     """A leader without a majority may not have stepped down yet."""
     found, cluster = Overview("n1"), cluster_of(*["active"] * 4, level=1) if answers else None
     told = {1: answer((0, "leader", 1), (1, "leader", 1)), 2: answer((0, "follower", 1))}
-    found.take(0, NODES[:4], {1, 2}, Observed(told, cluster, replicas={0: (1, 2, 3, 4), 1: placed}))
+    found.take(0, NODES[:4], {1, 2}, PollResult(told, cluster, replicas={0: (1, 2, 3, 4), 1: placed}))
     assert found.health[0].weight == weight
 
 
@@ -509,5 +511,5 @@ def test_half_of_the_nodes_down_blocks_calls_only_without_a_majority(placed, ans
 def test_only_a_silent_node_with_replicas_costs_copies(state: str, text: str) -> None:
     cluster = cluster_of("active", "active", "active", state)
     nodes = [{**node, "up": node["name"] != "n4"} for node in cluster["nodes"]]
-    [reason] = reasons("n1", nodes, cluster=cluster)
+    [reason] = collect_findings("n1", nodes, cluster=cluster)
     assert text in reason.more

@@ -16,15 +16,15 @@ import trio
 import quorate
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.primitives.wire.ids import GroupId
-from quorate.shards.engine.health.verdict import reasons
+from quorate.shards.engine.health.verdict import collect_findings
 from quorate.shards.frontends.monitoring.dashboard import console
-from quorate.shards.frontends.monitoring.dashboard.blocking import Lasting, circles
-from quorate.shards.frontends.monitoring.dashboard.events import Feed
-from quorate.shards.frontends.monitoring.dashboard.load import Load, quantile
+from quorate.shards.frontends.monitoring.dashboard.blocking import LastingClaimFilter, find_cycles
+from quorate.shards.frontends.monitoring.dashboard.events import EventFeed
+from quorate.shards.frontends.monitoring.dashboard.load import ClusterLoad, quantile
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
 from quorate.shards.replica.system.state import PlacedReplica, Setting, SlotMove
 from quorate.shards.replica.telemetry.counts import Counts
-from quorate.shards.replica.telemetry.journal import Journal
+from quorate.shards.replica.telemetry.journal import RecentEvents
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
 from tests.helpers.node_answers import NODE
@@ -209,15 +209,15 @@ def claims(*sessions: str, key: str = "") -> dict[str, Any]:
 
 
 def test_sessions_that_wait_for_each_other_are_found() -> None:
-    assert circles([claims("a", "b"), claims("b", "c"), claims("c", "d")]) == []
-    assert circles([claims("b", "a", "x"), claims("c", "b"), claims("a", "c")]) == [["a", "b", "c"]]
-    assert circles([claims("b", "a"), claims("a", "b"), claims("d", "c"), claims("c", "d")]) == [
+    assert find_cycles([claims("a", "b"), claims("b", "c"), claims("c", "d")]) == []
+    assert find_cycles([claims("b", "a", "x"), claims("c", "b"), claims("a", "c")]) == [["a", "b", "c"]]
+    assert find_cycles([claims("b", "a"), claims("a", "b"), claims("d", "c"), claims("c", "d")]) == [
         ["a", "b"],
         ["c", "d"],
     ]
     long = [claims(f"{at + 1:05}", f"{at:05}") for at in range(5000)]
-    assert circles(long) == []
-    assert len(circles([*long, claims("00000", "05000")])[0]) == 5001
+    assert find_cycles(long) == []
+    assert len(find_cycles([*long, claims("00000", "05000")])[0]) == 5001
 
 
 def test_only_claims_that_last_can_be_a_deadlock() -> None:
@@ -231,23 +231,23 @@ def test_only_claims_that_last_can_be_a_deadlock() -> None:
             "claims": [{**claim, "number": number} for claim in found],
         }
 
-    lasting = Lasting()
+    lasting = LastingClaimFilter()
     stuck = [lock(1, "a", "b"), lock(2, "b", "a")]
     for at in range(10):  # The same sessions hold other locks from moment to moment.
         busy = [lock(3, "c", "d", number=at), lock(4, "d", "c", number=at)]
         stand_by = [lock(5, "e", "f", type="election"), lock(6, "f", "e", type="election")]
-        assert circles(lasting.of(1000 + at, [*stuck, *busy, *stand_by])) == []
-    assert circles(lasting.of(1010, [*stuck, *busy, *stand_by])) == [["a", "b"]]
-    assert circles(lasting.of(1011, [lock(1, "a", "b"), lock(2, "b", "a", number=2)])) == []
+        assert find_cycles(lasting.keep_lasting(1000 + at, [*stuck, *busy, *stand_by])) == []
+    assert find_cycles(lasting.keep_lasting(1010, [*stuck, *busy, *stand_by])) == [["a", "b"]]
+    assert find_cycles(lasting.keep_lasting(1011, [lock(1, "a", "b"), lock(2, "b", "a", number=2)])) == []
 
 
 def test_the_load_of_nodes_is_added_up_second_by_second() -> None:
-    load = Load()
+    load = ClusterLoad()
     calls = [0] * 15
     calls[2] = 100
     load.add(1000.5, [[1, 1000, calls, 0], [2, 1000, calls, 10]])
     load.add(1000.0, [[1, 1000, calls, 0]])
-    assert load.shown(1004.0) == {
+    assert load.rows(1004.0) == {
         998: [50, 0.75, 0.99, 0],
         999: [200, 0.75, 0.99, 5],
         1000: [50, 0.75, 0.99, 5],
@@ -256,7 +256,7 @@ def test_the_load_of_nodes_is_added_up_second_by_second() -> None:
 
 
 def test_the_feed_says_once_what_several_nodes_say() -> None:
-    feed = Feed()
+    feed = EventFeed()
     event = {"number": 1, "ms_ago": 1000, "kind": "disconnected", "peer": 3}
     feed.add(100, "n1", [event], {3: "n3"}, is_own=True)
     feed.add(101, "n2", [event, {"number": 2, "ms_ago": 0, "kind": "paused"}], {3: "n3"}, is_own=False)
@@ -266,26 +266,26 @@ def test_the_feed_says_once_what_several_nodes_say() -> None:
 def test_a_node_that_has_left_keeps_its_name_in_the_feed() -> None:
     state = Engines().leader.cluster
     assert state is not None
-    journal, feed = Journal(Counts(), 0), Feed()
-    journal.state_changed(1, state)
+    journal, feed = RecentEvents(Counts(), 0), EventFeed()
+    journal.on_state_change(1, state)
     journal.add(2, "disconnected", peer=3)
-    journal.state_changed(3, state._replace(members={n: one for n, one in state.members.items() if n != 3}))
+    journal.on_state_change(3, state._replace(members={n: one for n, one in state.members.items() if n != 3}))
     feed.add(100, "n1", journal.describe(4, 0)["events"], {1: "n1", 2: "n2"}, is_own=True)
     assert [one["text"] for one in feed.shown.values()][-2:] == ["n1 lost n3", "n3 left the cluster"]
 
 
 def test_a_full_disk_is_an_event_and_a_reason() -> None:
-    journal = Journal(Counts(), 0)
+    journal = RecentEvents(Counts(), 0)
     for at_ms, is_full in ((10, False), (20, True), (30, True), (40, False)):
         journal.tick(at_ms, is_disk_full=is_full)
-    feed = Feed()
+    feed = EventFeed()
     feed.add(100, "n1", journal.describe(50, 0)["events"], {}, is_own=True)
     assert [(one["weight"], one["text"]) for one in feed.shown.values()][1:] == [
         ("warning", "takes no new data: its disk is full"),
         ("good", "takes new data again: its disk has space"),
     ]
     node = {**NODE, "problems": [["disk", "it is full"]], "disk": {"free_bytes": 1, "size_bytes": 100}}
-    assert [reason.text for reason in reasons("n1", [node])] == ["The disk of n1 is full."]
+    assert [reason.text for reason in collect_findings("n1", [node])] == ["The disk of n1 is full."]
 
 
 @pytest.mark.parametrize(("source", "target", "verb"), [(2, 1, "moved"), (1, 2, "did not move")])
@@ -294,9 +294,11 @@ def test_slots_count_as_moved_only_if_the_target_owns_them(source: int, target: 
     engines.run(2000)
     state = engines.leader.cluster  # Group 1 owns all slots.
     assert state is not None
-    journal, feed = Journal(Counts(), 0), Feed()
-    journal.state_changed(1, state._replace(moves={1: SlotMove(1, GroupId(source), GroupId(target), (5, 6))}))
-    journal.state_changed(2, state)
+    journal, feed = RecentEvents(Counts(), 0), EventFeed()
+    journal.on_state_change(
+        1, state._replace(moves={1: SlotMove(1, GroupId(source), GroupId(target), (5, 6))})
+    )
+    journal.on_state_change(2, state)
     feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
     assert f"2 slots {verb} from group {source} to group {target}" in list(feed.shown.values())[-1]["text"]
 
@@ -306,7 +308,7 @@ def test_drains_repairs_and_doublings_are_events() -> None:
     assert state is not None
     (new,) = set(state.members) - {replica.node for replica in state.placements[1]}
     repaired = (*[one for one in state.placements[1] if one.node != 3], PlacedReplica(99, new))
-    journal, feed = Journal(Counts(), 0), Feed()
+    journal, feed = RecentEvents(Counts(), 0), EventFeed()
     for settings in (
         {Setting.AUTO_GROUPS: 1},
         {Setting.AUTO_GROUPS: 2, Setting.SLOTS: "even"},
@@ -315,10 +317,10 @@ def test_drains_repairs_and_doublings_are_events() -> None:
         {Setting.ABSENT: [3]},
     ):
         state = state._replace(settings=settings)
-        journal.state_changed(1, state)
+        journal.on_state_change(1, state)
     for _ in range(2):
         journal.tick(2, lacks_room=True)
-    journal.state_changed(2, state._replace(placements={**state.placements, 1: repaired}))
+    journal.on_state_change(2, state._replace(placements={**state.placements, 1: repaired}))
     feed.add(100, "n1", journal.describe(3, 0)["events"], {}, is_own=True)
     assert [one["text"] for one in feed.shown.values()][1:] == [
         "the groups began to double to 2",
@@ -337,7 +339,7 @@ def test_drains_repairs_and_doublings_are_events() -> None:
 def test_health_names_the_worst_first() -> None:
     node = {**NODE, "disk": {"free_bytes": 5, "size_bytes": 100}}
     groups = [{"group": 3, "leader": None, "behind": 0}, {"group": 4, "leader": "n1", "behind": 0}]
-    found = reasons(
+    found = collect_findings(
         "n1", [node, {**node, "name": "n2", "up": False, "disk": None}], groups=groups, leaderless=[3]
     )
     assert [reason.weight for reason in found] == ["bad", "warning", "warning"]

@@ -6,24 +6,24 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from quorate.ops.commands.cluster.condition import title
-from quorate.ops.commands.cluster.top_page import heading
+from quorate.ops.commands.cluster.condition import format_title
+from quorate.ops.commands.cluster.top_page import format_heading
 from quorate.primitives.levels import LEVEL
 from quorate.router.wire.status import Database
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration, Refusal
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.database import DatabaseProcess, journal_bound
-from quorate.shards.frontends.monitoring.health import standby_checks, standby_text
+from quorate.shards.frontends.monitoring.health import format_standby_page, run_standby_checks
 from quorate.shards.frontends.monitoring.metrics import DATABASE_FAMILIES, DatabaseMeasurement
-from quorate.shards.frontends.monitoring.observer import Observed
+from quorate.shards.frontends.monitoring.observer import PollResult
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.replica.system.known_cluster import KnownCluster
-from quorate.shards.replica.telemetry.counts import Durations
+from quorate.shards.replica.telemetry.counts import DurationHistogram
 from quorate.shards.storage.database import full_disk
 from quorate.shards.storage.database.growth import VACUUM_MS, Growth
-from quorate.shards.storage.database.journal import JournalState, Record, Report, objection
+from quorate.shards.storage.database.journal import JournalState, Record, Report, find_takeover_obstacle
 from quorate.shards.storage.database.ports import Ports
-from quorate.shards.storage.database.precedence import Precedence
+from quorate.shards.storage.database.precedence import TakeoverPriority
 from quorate.shards.storage.database.roles import RoleSettings
 from tests.helpers.devprocess import ROOT
 from tests.helpers.node_answers import answer
@@ -78,7 +78,7 @@ def health(database, slow=(), **fields):
     said = answer((0, "leader", 4))
     said["status"] |= {"database": database, "nodes": [node]}
     said["journal"]["slow"] = list(slow)
-    sections = Overview("database").take(100, [node], {4}, Observed({4: said}, cluster, replicas={0: [4]}))
+    sections = Overview("database").take(100, [node], {4}, PollResult({4: said}, cluster, replicas={0: [4]}))
     return {reason["text"]: reason for reason in sections["health"]}
 
 
@@ -115,7 +115,7 @@ def test_only_a_standby_that_reports_and_has_caught_up_counts(other, state, reas
     assert states(database) == [("p0", "active"), ("p1", state)]
     assert list(health(database)) == ["No standby could take over at once.", *filter(None, [reason])]
     status = {"database": database, "nodes": [], "health": [], "led": {"groups": 1, "leaderless": []}}
-    assert "p0 is active, no standby ready" in title(status)
+    assert "p0 is active, no standby ready" in format_title(status)
 
 
 def test_a_standby_that_lacks_a_machine_of_the_active_process_does_not_count():
@@ -165,7 +165,7 @@ def test_an_active_process_warns_that_it_lacks_a_machine_of_another():
 def test_a_standby_gives_way_to_a_ready_one_with_better_machines(active, own, other, gives_way):
     standbys = [knowing("p1", own), other]
     roles = SimpleNamespace(id=b"p1", settings=RoleSettings("p1", "p1:1"))
-    precedence = Precedence(roles)
+    precedence = TakeoverPriority(roles)
     for reports in ([knowing("p0", active, "active"), *standbys], standbys):  # It stops, and is not listed.
         roles.journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
         precedence.check()
@@ -178,11 +178,11 @@ def test_a_row_that_no_process_has_written_is_listed_without_ports(text):
 
 
 def test_a_full_disk_ends_the_active_process_only_if_a_standby_has_its_machines(monkeypatch):
-    monkeypatch.setitem(full_disk.PATIENCE_S, "active", 0)
+    monkeypatch.setitem(full_disk.GRACE_S_BY_ROLE, "active", 0)
     has, lacks = (Ports({}, None, b"", machines=machines).encode() for machines in (("Tally 1",), ()))
     reports = [report("p0", "active", ports=has), report("p1", ports=lacks)]
     store = SimpleNamespace(space=SimpleNamespace(free=0, reserve=MIB))
-    disk = full_disk.FullDisk(
+    disk = full_disk.FullDiskMonitor(
         SimpleNamespace(
             id=b"p0",
             role="active",
@@ -261,7 +261,7 @@ def test_slow_commits_are_not_blamed_on_a_disk():
 
 def test_top_says_when_no_process_answers():
     shown = {"nodes": [{"up": False}], "groups": [], "entries_s": None, "cluster": None, "database": None}
-    assert heading(shown).startswith("no process answers")
+    assert format_heading(shown).startswith("no process answers")
 
 
 def test_only_an_objection_that_names_the_command_calls_for_recover():
@@ -273,8 +273,8 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
         (journal_state._replace(reports=[report("p1", seen=10)]), 1),
         (journal_state._replace(head=HEAD._replace(timeline=0)), 0),
     ):
-        status = described(role="standby", problem=objection(changed, False))
-        assert family.read(DatabaseMeasurement(status, Durations())) == needs
+        status = described(role="standby", problem=find_takeover_obstacle(changed, False))
+        assert family.read(DatabaseMeasurement(status, DurationHistogram())) == needs
 
 
 @pytest.mark.parametrize(
@@ -290,7 +290,7 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
     ],
 )
 def test_a_process_without_a_node_says_why_it_waits(fields, said):
-    assert said in standby_text(described(report("p1", "active"), **fields))
+    assert said in format_standby_page(described(report("p1", "active"), **fields))
 
 
 @pytest.mark.parametrize(
@@ -304,7 +304,7 @@ def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, overdue_ms, problems)
     roles = SimpleNamespace(
         id=b"p0", role="standby", problem="", journal_state=journal_state, overdue_ms=overdue_ms, ports=""
     )
-    found = standby_checks(DatabaseProcess(roles, str, "quorate"))
+    found = run_standby_checks(DatabaseProcess(roles, str, "quorate"))
     assert [check.problem for check in found if check.problem] == problems
 
 

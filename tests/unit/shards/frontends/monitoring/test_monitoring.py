@@ -246,7 +246,7 @@ async def test_requests_that_a_client_has_reset_count_until_their_work_ends(
     async def never(port: HttpPort, request: object) -> None:
         await trio.sleep_forever()
 
-    monkeypatch.setattr(HttpPort, "_live", never)
+    monkeypatch.setattr(HttpPort, "_serve_livez", never)
     client = H2Connection()
     client.initiate_connection()
     request = {":method": "GET", ":scheme": "http", ":authority": "localhost", ":path": "/livez"}

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.shards.engine.health.wording import Reason, mask_numbers, name_groups
+from quorate.shards.engine.health.wording import Reason, format_groups, mask_numbers
 from quorate.shards.frontends.monitoring.metrics import FAMILIES
 from tests.helpers.devprocess import ROOT
 
@@ -48,5 +48,5 @@ def test_names_stay_in_the_labels(text):
 @pytest.mark.interpreted
 def test_problems_that_differ_only_in_figures_are_one_series():
     (family,) = [one for one in FAMILIES if one.name == "health_problem"]
-    health = [Reason("bad", f"{name_groups(range(count))} lag.", f"Wait {count} s.") for count in (2, 9)]
+    health = [Reason("bad", f"{format_groups(range(count))} lag.", f"Wait {count} s.") for count in (2, 9)]
     assert family.read(SimpleNamespace(health=health)) == [(("bad", "N groups lag.", "Wait N s."), 1)]

@@ -10,7 +10,7 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.engine import Engine
 from quorate.shards.engine.health.readiness import is_ready
-from quorate.shards.frontends.monitoring.health import checks
+from quorate.shards.frontends.monitoring.health import run_engine_checks
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
@@ -40,7 +40,7 @@ class SlowNode(Engines):
 
     @property
     def is_ready(self) -> bool:
-        return is_ready(checks(self.up[SLOW]))
+        return is_ready(run_engine_checks(self.up[SLOW]))
 
 
 def leave(engines: SlowNode, absence: str) -> None:
@@ -81,7 +81,7 @@ def test_a_node_is_ready_from_when_it_has_applied_what_it_missed(
     for _ in range(STEPS_MAX):
         if engines.is_ready:
             break
-        said |= {check.problem for check in checks(engine)}
+        said |= {check.problem for check in run_engine_checks(engine)}
         engines.write(1) if missed else engines.run(5)
     assert engines.is_ready
     assert engine.groups[GROUP].replica.applied >= committed
@@ -105,6 +105,6 @@ def test_groups_without_a_quorum_leave_only_survivors_in_the_majority_ready(
     for node in down:
         engines.crash(NodeId(node))
     engines.run(5000)
-    found = checks(engines.up[NodeId(1)], was_ready=was_ready)
+    found = run_engine_checks(engines.up[NodeId(1)], was_ready=was_ready)
     assert [check.name for check in found if check.problem] == ["groups"]
     assert is_ready(found) == stays_ready

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import trio
 
-from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, registrations
+from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, iter_registrations
 
 
 async def test_groups_are_asked_together_and_every_page_is_read(autojump_clock):
@@ -18,6 +18,6 @@ async def test_groups_are_asked_together_and_every_page_is_read(autojump_clock):
         await trio.sleep(1)
         return {"sessions": [(group, behind)], "behind": None if behind or group % 2 else 50}
 
-    found = [one async for one in registrations(SimpleNamespace(shard_map=shard_map), ask)]
+    found = [one async for one in iter_registrations(SimpleNamespace(shard_map=shard_map), ask)]
     assert sorted(found) == sorted([*((one, 0) for one in groups), *((one, 50) for one in groups[::2])])
     assert len(began) == 3

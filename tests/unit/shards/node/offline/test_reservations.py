@@ -16,7 +16,7 @@ def test_a_frozen_slot_stays_frozen_and_its_parked_expiry_spares_the_committed_v
     group.one(encode_move(Move(MoveStep.FREEZE, 7, 3, 0, encode_slots({SLOT: EPOCH}))))
     group.advance(200)
     frozen = dict(group.applier.slots.frozen)
-    settle(group.applier, set(group.applier.reserved[SLOT].held))
+    settle(group.applier, set(group.applier.reserved_slots[SLOT].held))
     assert frozen and group.applier.slots.frozen == frozen
     group.one(encode_move(Move(MoveStep.THAW, 7, 3, 0, b"")))
     assert not stage.leftovers()

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.wire.ids import SLOTS
-from quorate.shards.node.offline.recovering import instances, rows_under
+from quorate.shards.node.offline.recovering import iter_partitions, rows_under
 from tests.helpers.local_group import MemoryRows
 
 
@@ -26,5 +26,5 @@ def test_empty_slots_cost_no_seek() -> None:
     for slot in (7, 9000):
         state.put(host_prefix(slot, HostTable.INSTANCE) + b"id", b"\x01")
     counted = Mock(wraps=state)
-    assert list(instances(counted, range(SLOTS))) == [(1, b"\x00\x07id"), (1, b"\x23\x28id")]
+    assert list(iter_partitions(counted, range(SLOTS))) == [(1, b"\x00\x07id"), (1, b"\x23\x28id")]
     assert counted.scan.call_count == 3

@@ -21,7 +21,7 @@ from quorate.router.session.calls import Call
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
-from quorate.shards.node.offline.restoring import Wishes
+from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers import devprocess
 from tests.helpers.replicas import configs, members
 from tests.helpers.router_server import until
@@ -51,14 +51,14 @@ class Site:
             recover(data, yes=True, lock_wait=lock_wait_s)
         else:
             rmtree(data)
-            restoring.restore(self.backup, data, "n1", Wishes(), lock_wait_s=lock_wait_s)
+            restoring.restore(self.backup, data, "n1", RestoreOptions(), lock_wait_s=lock_wait_s)
 
 
 @pytest.mark.parametrize("command", ["restore", "recover"])
 async def test_leases_that_are_waited_out_end_with_their_keys(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(OldLocks, "outlast", lambda *_: None)
+    monkeypatch.setattr(OldLocks, "wait_for_expiry", lambda *_: None)
     site, ttls = Site(tmp_path), (299, 300, 600, 3600)
     async with site.client() as client:
         for space in (client.etcd(), client.kv("kv")):

@@ -21,7 +21,12 @@ from quorate.shards.replica.group.follower_reads import (
 )
 from quorate.shards.replica.group.linearizable_reads import FreshnessCheck, LinearizableReads
 from quorate.shards.replica.interfaces.requests import Origin
-from quorate.shards.replica.messages.wire import SectionKind, decode_read_ask, decode_read_reply, sections
+from quorate.shards.replica.messages.wire import (
+    SectionKind,
+    decode_read_ask,
+    decode_read_reply,
+    split_sections,
+)
 from tests.helpers.led_group import GROUP, NODE, Led
 
 LEADER = NodeId(2)
@@ -40,7 +45,7 @@ def origin(request: int) -> Origin:
 def verdicts(
     local: FollowerReads, now_ms: int, *, applied: int = 0, revision: int = 0, leads: bool = False
 ) -> dict[int, ReadDecision]:
-    due = local.due(now_ms, Index(applied), revision, leads=leads)
+    due = local.pop_due(now_ms, Index(applied), revision, leads=leads)
     return {one.origin.request: verdict for one, verdict in due}
 
 
@@ -70,7 +75,7 @@ def test_a_states_age_counts_from_the_beginning_of_the_exchange() -> None:
     assert verdicts(local, 1000, applied=5) == {}
     number = local.begin(1000)
     assert number is not None
-    local.round_confirmed(number, Index(9))
+    local.on_round_confirmed(number, Index(9))
     assert verdicts(local, 1150, applied=8) == {}, "not applied"
     assert verdicts(local, 1160, applied=9) == {1: ReadDecision.SERVE}
     local.add(origin(2), question(Read.STALE, 100))
@@ -83,7 +88,7 @@ def test_a_states_age_counts_from_the_beginning_of_the_exchange() -> None:
 
 def test_one_exchange_serves_all_waiting_queries_but_no_later_ones() -> None:
     local = FollowerReads()
-    local.number_from(1 << 40)
+    local.set_first_number(1 << 40)
     for request in range(5):
         local.add(origin(request), question(Read.STALE, 0))
     assert verdicts(local, 1000) == {}
@@ -93,12 +98,12 @@ def test_one_exchange_serves_all_waiting_queries_but_no_later_ones() -> None:
     local.add(origin(9), question(Read.STALE, 0))
     assert verdicts(local, 1001) == {}
     assert local.begin(1001) is None
-    local.round_confirmed(number, Index(0))
+    local.on_round_confirmed(number, Index(0))
     assert set(verdicts(local, 1002)) == set(range(5))
     assert local.begin(1002) == number + 1
-    local.round_confirmed(number, Index(0))
+    local.on_round_confirmed(number, Index(0))
     assert verdicts(local, 1003) == {}, "an answer to the round before proves nothing for this one"
-    local.round_confirmed(number + 1, Index(0))
+    local.on_round_confirmed(number + 1, Index(0))
     assert verdicts(local, 1004) == {9: ReadDecision.SERVE}
 
 
@@ -113,11 +118,11 @@ def test_an_unanswered_exchange_is_repeated_and_a_late_reply_counts_from_its_own
     second = local.begin(1000 + ROUND_MS)
     assert first is not None
     assert second is not None
-    local.round_confirmed(first, Index(0))
+    local.on_round_confirmed(first, Index(0))
     assert verdicts(local, 1000 + ROUND_MS) == {1: ReadDecision.SERVE}
-    local.round_confirmed(first, Index(0))
+    local.on_round_confirmed(first, Index(0))
     assert verdicts(local, 1000 + ROUND_MS) == {}
-    local.round_confirmed(second, Index(0))
+    local.on_round_confirmed(second, Index(0))
     assert verdicts(local, 1000 + ROUND_MS) == {2: ReadDecision.SERVE}
 
 
@@ -134,14 +139,14 @@ def test_a_leader_confirms_freshness_with_a_later_round() -> None:
     reads = LinearizableReads()
     reads.begin(replica)
     reads.check_freshness(FreshnessCheck(LEADER, 7))
-    assert reads.confirmed(0, Index(3)) == []
+    assert reads.on_round_confirmed(0, Index(3)) == []
     reads.begin(replica)
-    assert reads.confirmed(1, Index(4)) == [FreshnessCheck(LEADER, 7)]
-    assert reads.confirmed(2, Index(4)) == []
+    assert reads.on_round_confirmed(1, Index(4)) == [FreshnessCheck(LEADER, 7)]
+    assert reads.on_round_confirmed(2, Index(4)) == []
     reads.check_freshness(FreshnessCheck(LEADER, 8))
     reads.begin(replica)
     assert reads.clear() == []
-    assert reads.confirmed(9, Index(5)) == [], "deposed: who asked asks the next leader"
+    assert reads.on_round_confirmed(9, Index(5)) == [], "deposed: who asked asks the next leader"
 
 
 # --- Through a group's driver ------------------------------------------------------------------------------
@@ -201,11 +206,11 @@ def test_a_follower_asks_its_leader_for_a_stale_query_and_refuses_without_an_ans
     asked.ask(question(Read.STALE, 50))
     assert asked.serve(1000) == []
     [(_, data)] = asked.peers[LEADER]
-    [(kind, payload)] = sections(data)
+    [(kind, payload)] = split_sections(data)
     assert kind == SectionKind.READ_ASK
     group, number = decode_read_ask(payload)
     assert group == GROUP
-    asked.driver.reads.follower.round_confirmed(number, Index(0))
+    asked.driver.reads.follower.on_round_confirmed(number, Index(0))
     assert asked.serve(1005) == [Code.CONDITION]
     asked.ask(question(Read.STALE, 0))
     assert asked.serve(1010) == []
@@ -219,7 +224,7 @@ def test_a_leader_refuses_a_position_that_is_ahead_of_the_group() -> None:
     assert asked.serve(0) == []
     asked.driver.replica.read = lambda: 1
     asked.driver.reads.linearizable.begin(asked.driver.replica)
-    asked.driver.reads.linearizable.confirmed(1, Index(0))
+    asked.driver.reads.linearizable.on_round_confirmed(1, Index(0))
     assert asked.serve(1) == [Code.BAD_REQUEST]
 
 
@@ -248,5 +253,5 @@ def test_with_a_longer_election_timeout_a_distant_leader_can_prove_freshness() -
     for now_ms in range(1050, 1850, 50):
         assert verdicts(local, now_ms) == {}
         local.begin(now_ms)
-    local.round_confirmed(first, Index(0))
+    local.on_round_confirmed(first, Index(0))
     assert verdicts(local, 1850) == {1: ReadDecision.SERVE}

@@ -26,11 +26,11 @@ def test_a_request_whose_entry_was_replaced_is_answered_as_lost() -> None:
 @pytest.mark.interpreted
 def test_a_lease_is_not_confirmed_after_its_expiry_was_proposed() -> None:
     led = Led()
-    led.driver.leases.elected(0, [])
+    led.driver.leases.on_elected(0, [])
     _, number = led.commit(1, 3, proposed_in=3)
     assert led.keepalive(number) == [[[GROUP, number, 1]], []]
-    assert led.driver.leases.expired(999) == []
-    assert led.driver.leases.expired(1000) == [number]
+    assert led.driver.leases.pop_expired(999) == []
+    assert led.driver.leases.pop_expired(1000) == [number]
     assert led.keepalive(number) == [[], []]
 
 
@@ -93,7 +93,7 @@ def _requests(effects: Effects) -> list[int]:
 @pytest.mark.interpreted
 def test_a_replica_replaced_by_a_snapshot_asks_for_no_more_rounds() -> None:
     driver = Led().driver
-    driver.reads.follower.has_left = True
-    assert driver.has_more(0)
+    driver.reads.follower.has_leftover = True
+    assert driver.has_more_work(0)
     driver.halt()
-    assert not driver.has_more(0)
+    assert not driver.has_more_work(0)

@@ -39,7 +39,7 @@ class Leader:
         """The numbers of the requests that enter the log now."""
         first = self.last + 1
         replica: Any = self
-        self.proposals.enter(replica, 0, self.waiters)
+        self.proposals.propose_queued(replica, 0, self.waiters)
         entries = [self.waiters.pop(Index(index)) for index in range(first, self.last + 1)]
         return [origin.request for entry in entries if entry for origin in entry.origins]
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_found
+from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.rows.budget import WorkBudget
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.replicated.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
+from quorate.primitives.replicated.lease_grace import FIND_LEADER_MS, GRACE_MS_MAX, GRACES_MAX
 from quorate.primitives.types.etcd import machine as etcd_machine
 from quorate.primitives.types.kv import machine as kv_machine
 from quorate.primitives.wire.ids import CATALOG_ID, NodeId, PrimitiveId, SlotId
@@ -57,7 +57,7 @@ class Leased(Engines):
     def _log(self, record: bytes) -> Answer:
         found: list[bytes] = []
         leader = self.leader
-        leader._answered[NodePart.OPENINGS] = lambda origin, answer: found.append(answer)
+        leader._answer_handlers[NodePart.OPENINGS] = lambda origin, answer: found.append(answer)
         leader.routing.route(Origin(leader.node, NodePart.OPENINGS, 0), GROUP, record)
         self.run(10)
         answer = decode_answer(found[0])
@@ -75,7 +75,7 @@ class Leased(Engines):
     def _create(self, kind: int) -> PrimitiveId:
         args, body = create_arguments("", f"{kind}", kind, 0, None)
         answer = self._command(CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body)
-        return PrimitiveId(SLOT, decode_found(answer.result).revision)
+        return PrimitiveId(SLOT, decode_catalog_entry(answer.result).revision)
 
     def grant(self) -> Leased:
         self._command(self._spaces[ETCD], ETCD, etcd_machine.Op.GRANT, [0, TTL_MS // 1000])
@@ -118,7 +118,7 @@ class Leased(Engines):
     def until_led(self) -> None:
         for _ in range(500):
             self.sleep(10)
-            if any(engine.groups[GROUP].applied_inherited for engine in self._with_group()):
+            if any(engine.groups[GROUP].has_applied_inherited for engine in self._with_group()):
                 return
         raise AssertionError("no node leads")
 
@@ -165,7 +165,7 @@ def test_a_lease_has_its_whole_time_to_live_after_an_outage(outage: Any) -> None
     outage(engines)
     engines.sleep(TTL_MS)
     assert engines.leases() == 2
-    engines.sleep(FINDING_MS + 400)
+    engines.sleep(FIND_LEADER_MS + 400)
     assert engines.leases() == 0
 
 
@@ -186,7 +186,7 @@ def test_a_lease_ends_in_time_if_the_last_outage_came_before_its_renewal() -> No
 
 def test_a_leader_that_applies_nothing_has_an_outage_and_an_idle_one_has_none() -> None:
     uptime = Uptime()
-    uptime.resumed(5)
+    uptime.on_resumed(5)
     for now_ms, applied, written in [(10_000, 1, 1), (10_001, 1, 2), (20_000, 2, 3), (20_001, 2, 3)]:
         uptime.check(now_ms, Index(applied), Index(written), holds_requests=False)
     assert uptime.since_ms == 5
@@ -219,15 +219,15 @@ def test_repeated_elections_do_not_keep_a_lease_unless_it_is_renewed(kind: int) 
     lease = OneLease(kind)
     for _ in range(2):
         lease.change("RENEW")
-        assert all(lease.outlasts(TTL_MS + FINDING_MS, served_ms=0) for _ in range(GRACES_MAX))
-    assert not lease.outlasts(TTL_MS + FINDING_MS, served_ms=0)
+        assert all(lease.outlasts(TTL_MS + FIND_LEADER_MS, served_ms=0) for _ in range(GRACES_MAX))
+    assert not lease.outlasts(TTL_MS + FIND_LEADER_MS, served_ms=0)
 
 
 @pytest.mark.parametrize("kind", [ETCD, KV])
 def test_a_long_lease_gets_only_a_part_of_its_time_again(kind: int) -> None:
     lease = OneLease(kind, 10 * GRACE_MS_MAX)
     assert lease.outlasts(10 * GRACE_MS_MAX + 1, served_ms=GRACE_MS_MAX)
-    assert not lease.outlasts(FINDING_MS, served_ms=GRACE_MS_MAX + FINDING_MS)
+    assert not lease.outlasts(FIND_LEADER_MS, served_ms=GRACE_MS_MAX + FIND_LEADER_MS)
 
 
 @pytest.mark.parametrize("kind", [ETCD, KV])
@@ -251,9 +251,9 @@ def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds() -> None
     engines.grant_many(1500)
     late = next(engine for engine in engines.up.values() if engine is not engines.leader)
     applying = late.groups[GROUP].applying
-    applying.is_unsure = True  # It applies nothing.
+    applying.is_level_unconfirmed = True  # It applies nothing.
     engines.sleep(TTL_MS + 400)
     assert engines.leases() == 0
-    applying.is_unsure = False
+    applying.is_level_unconfirmed = False
     applying.apply(engines.clock.now_ms, Term(0), late.outbox, late.settings.apply_bytes, WorkBudget())
     assert applying.may_apply

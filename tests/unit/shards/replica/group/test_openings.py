@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import Found, encode_found
+from quorate.primitives.host.partitions.catalog import CatalogEntry, encode_catalog_entry
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.map.machine import MapMachine
 from quorate.primitives.wire.ids import NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import Command, Open, encode_answer, encode_command
-from quorate.router.slots import holds, slot_of_partition
+from quorate.router.slots import is_partition_in_slot, slot_of_partition
 from quorate.router.wire.frames import HEADER_BYTES, decode_answers
 from quorate.shards.engine.jobs.lookups import PartitionLookups
 from quorate.shards.replica.group.groups import Groups
@@ -65,15 +65,15 @@ def test_a_lookup_from_a_former_leadership_is_ignored(exists: bool) -> None:
     answered."""
     stage = Stage()
     stage.use(70, LockMachine.TYPE)
-    stage.driver._leadership_lost(stage.outbox)
+    stage.driver._on_leadership_lost(stage.outbox)
     second = stage.use(80, MapMachine.TYPE)
     of_former, of_present = stage.asked
-    found = encode_found(Found(Revision(70), LockMachine.TYPE, 0, b"its own"))
-    stage.questions.answered(of_former, encode_answer(Code.OK if exists else Code.CONDITION, 90, found))
+    found = encode_catalog_entry(CatalogEntry(Revision(70), LockMachine.TYPE, 0, b"its own"))
+    stage.questions.on_answer(of_former, encode_answer(Code.OK if exists else Code.CONDITION, 90, found))
     assert not stage.driver.intake.openings.is_gone(SLOT, second, 0)
     assert not stage.opening()
-    found = encode_found(Found(Revision(80), MapMachine.TYPE, 0, b""))
-    stage.questions.answered(of_present, encode_answer(Code.OK, 91, found))
+    found = encode_catalog_entry(CatalogEntry(Revision(80), MapMachine.TYPE, 0, b""))
+    stage.questions.on_answer(of_present, encode_answer(Code.OK, 91, found))
     assert stage.opening() == [(second, MapMachine.TYPE)]
 
 
@@ -81,13 +81,13 @@ def test_a_lookup_without_an_answer_is_repeated() -> None:
     stage = Stage()
     primitive = stage.use(70, LockMachine.TYPE)
     for code in (Code.LOST, Code.UNAVAILABLE, Code.NOT_LEADER):
-        stage.questions.answered(stage.asked.pop(), encode_answer(code, 0))
+        stage.questions.on_answer(stage.asked.pop(), encode_answer(code, 0))
         # Then any replica is asked. It may be stale, so its "no" decides nothing.
-        stage.questions.answered(stage.asked.pop(), encode_answer(Code.CONDITION, 60))
+        stage.questions.on_answer(stage.asked.pop(), encode_answer(Code.CONDITION, 60))
         assert not stage.asked
         stage.questions.tick()
-    found = encode_found(Found(Revision(70), LockMachine.TYPE, 0, b""))
-    stage.questions.answered(stage.asked.pop(), encode_answer(Code.OK, 91, found))
+    found = encode_catalog_entry(CatalogEntry(Revision(70), LockMachine.TYPE, 0, b""))
+    stage.questions.on_answer(stage.asked.pop(), encode_answer(Code.OK, 91, found))
     assert stage.opening() == [(primitive, LockMachine.TYPE)]
 
 
@@ -97,8 +97,8 @@ def test_a_partition_that_cannot_be_opened_holds_back_only_its_own_sessions() ->
     stage.use(80, LockMachine.TYPE)
     other = stage.use(90, LockMachine.TYPE, session=b"o")
     [_, of_other] = stage.asked
-    found = encode_found(Found(Revision(90), LockMachine.TYPE, 0, b""))
-    stage.questions.answered(of_other, encode_answer(Code.OK, 91, found))
+    found = encode_catalog_entry(CatalogEntry(Revision(90), LockMachine.TYPE, 0, b""))
+    stage.questions.on_answer(of_other, encode_answer(Code.OK, 91, found))
     assert stage.opening() == [(other, LockMachine.TYPE)]
 
 
@@ -106,7 +106,7 @@ def test_requests_that_the_catalog_does_not_answer_for_are_refused_with_its_grou
     stage = Stage()
     stage.use(70, LockMachine.TYPE)
     while stage.asked:
-        stage.questions.answered(stage.asked.pop(), encode_answer(Code.UNAVAILABLE, 0))
+        stage.questions.on_answer(stage.asked.pop(), encode_answer(Code.UNAVAILABLE, 0))
         stage.questions.tick()
     assert not stage.driver.intake.openings.parked and not stage.driver.intake.proposals
     [frame] = stage.outbox.take().clients[3]
@@ -117,14 +117,16 @@ def test_requests_that_the_catalog_does_not_answer_for_are_refused_with_its_grou
 def test_only_partitions_that_a_primitive_has_are_opened() -> None:
     stage = Stage()
     primitive = stage.use(70, LockMachine.TYPE, partition=3)
-    found = encode_answer(Code.OK, 91, encode_found(Found(Revision(70), LockMachine.TYPE, 0, b"")))
-    stage.questions.answered(stage.asked.pop(), found)
+    found = encode_answer(
+        Code.OK, 91, encode_catalog_entry(CatalogEntry(Revision(70), LockMachine.TYPE, 0, b""))
+    )
+    stage.questions.on_answer(stage.asked.pop(), found)
     assert not stage.opening()
     assert not stage.driver.intake.openings.parked
     stage.use(70, LockMachine.TYPE, partition=3)
     assert not stage.asked
     stage.use(70, LockMachine.TYPE)
-    stage.questions.answered(stage.asked.pop(), found)
+    stage.questions.on_answer(stage.asked.pop(), found)
     assert stage.opening() == [(primitive, LockMachine.TYPE)]
 
 
@@ -136,8 +138,8 @@ def test_a_partitioned_primitive_has_its_partitions_in_their_slots(
 ) -> None:
     primitive = PrimitiveId(SlotId(5), Revision(9))
     slot = slot_of_partition(SALT, primitive, partition)
-    assert holds(SALT, slot, primitive, partition, partitions) is is_held
-    assert not holds(SALT, slot + 1, primitive, partition, partitions)
+    assert is_partition_in_slot(SALT, slot, primitive, partition, partitions) is is_held
+    assert not is_partition_in_slot(SALT, slot + 1, primitive, partition, partitions)
 
 
 def test_requests_for_many_unknown_partitions_of_a_slot_are_each_retried_once(
@@ -157,7 +159,7 @@ def test_requests_for_many_unknown_partitions_of_a_slot_are_each_retried_once(
     for revision in range(1, 101):
         stage.use(revision, LockMachine.TYPE)
     while stage.asked:
-        stage.questions.answered(stage.asked.pop(), encode_answer(Code.CONDITION, 90))
+        stage.questions.on_answer(stage.asked.pop(), encode_answer(Code.CONDITION, 90))
         stage.questions.take(stage.driver)
     assert not stage.driver.intake.openings.parked
     assert submitted <= 300

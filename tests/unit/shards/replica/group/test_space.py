@@ -32,7 +32,7 @@ from quorate.primitives.wire.records import (
 from quorate.primitives.wire.transaction_records import Part, Partition, PartKind, encode_parts
 from quorate.router.slots import slot_of_name
 from quorate.shards.replica.group.admission import PartitionTable, check_batch, check_command
-from quorate.shards.replica.system.quotas import Over
+from quorate.shards.replica.system.quotas import QuotaErrors
 from tests.helpers.local_group import Group
 
 TYPES = {machine.NAME: type_ for type_, machine in machines().items()}
@@ -52,7 +52,7 @@ def test_every_command_says_what_it_does_to_free_space() -> None:
     ]
     assert not unsaid, "declare space= in their descriptions"
     queries = [operation for described in OPERATIONS.values() for operation in described.queries.values()]
-    assert {operation.space for operation in queries} == {Space.UNSAID}
+    assert {operation.space for operation in queries} == {Space.UNSPECIFIED}
 
 
 def full_table() -> PartitionTable:
@@ -100,7 +100,7 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
     assert refused.value.code == Code.DISK_FULL
     table = PartitionTable(lambda primitive: 0)
     quota = Refused(Code.QUOTA, "the namespace has reached its quota")
-    table.over = {PRIMITIVE: Over(quota, None, None)}
+    table.over = {PRIMITIVE: QuotaErrors(quota, None, None)}
     with pytest.raises(Refused, match="reached its quota"):
         check(table, TYPES[type_], op, args, body)
 
@@ -145,7 +145,10 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
     keyed = put._replace(partition=Partition(PRIMITIVE.slot, 2))
     fence = keyed._replace(op=map_machine.Op.CHECK, args=[KEY, 1], body=b"")
     over, older = PartitionTable(lambda primitive: 0), PartitionTable(lambda primitive: 0)
-    over.over, older.level = {PRIMITIVE: Over(Refused(Code.QUOTA, "the quota is reached"), None, None)}, 6
+    over.over, older.level = (
+        {PRIMITIVE: QuotaErrors(Refused(Code.QUOTA, "the quota is reached"), None, None)},
+        6,
+    )
     for table, code in ((full_table(), Code.DISK_FULL), (over, Code.QUOTA)):
         transact(table, remove, remove._replace(op=map_machine.QueryOp.GET, kind=PartKind.QUERY))
         with pytest.raises(Refused, match="step 2 of 2") as refused:
@@ -182,7 +185,7 @@ def test_a_full_namespace_lets_a_value_be_replaced_by_one_that_is_no_larger() ->
     table = PartitionTable(
         lambda primitive: 0, ask=lambda query: found.get(query.args[0], encode_answer(Code.CONDITION, 7))
     )
-    table.over = {PRIMITIVE: Over(Refused(Code.QUOTA, "the namespace is full"), None, None)}
+    table.over = {PRIMITIVE: QuotaErrors(Refused(Code.QUOTA, "the namespace is full"), None, None)}
     op = map_machine.Op.PUT
     check(table, TYPES["map"], op, [KEY, 1000, map_machine.Flag.IF_REVISION, 5], VALUE)
     check(table, TYPES["map"], op, [KEY], VALUE)
@@ -288,7 +291,7 @@ def test_only_known_consumers_and_members_need_no_space(
         lambda primitive: 0, ask=lambda query: group.applier.query(query._replace(slot=id.slot, primitive=id))
     )
     if code == Code.QUOTA:
-        table.over = {PRIMITIVE: Over(Refused(code, "the namespace is full"), None, None)}
+        table.over = {PRIMITIVE: QuotaErrors(Refused(code, "the namespace is full"), None, None)}
     else:
         table.full = full_table().full
     check(table, TYPES[type_], op, [KEY, *more], body)

@@ -13,8 +13,8 @@ import quorate
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.group.timers import (
+    INITIAL_TIMER_LIMIT,
     ROWS_WANTED,
-    TIMERS_AT_FIRST,
     TIMERS_MAX,
     TimerScheduler,
     next_timer_limit,
@@ -26,16 +26,16 @@ def test_groups_get_turns_in_the_order_they_ask() -> None:
     turns = TimerScheduler()
     one, two = GroupId(1), GroupId(2)
     assert not turns.ask(one) and not turns.ask(two)
-    assert turns.pass_on() == one
+    assert turns.pass_turn() == one
     assert turns.ask(one) and not turns.is_waiting(one) and turns.is_waiting(two)
-    assert turns.pass_on() == two
+    assert turns.pass_turn() == two
     assert not turns.ask(one)
-    assert turns.pass_on() == one
-    assert turns.pass_on() is None
+    assert turns.pass_turn() == one
+    assert turns.pass_turn() is None
 
 
 def test_the_number_of_timers_in_a_record_follows_the_rows_they_write() -> None:
-    most = TIMERS_AT_FIRST
+    most = INITIAL_TIMER_LIMIT
     for _ in range(10):
         most = next_timer_limit(most, most, 500 * most)
     assert most == 2 == ROWS_WANTED // 500
@@ -59,7 +59,9 @@ async def test_groups_remove_cleared_maps_one_group_at_a_time(
     def count(engine: Any) -> None:
         engines[:] = [engine]
         drivers = engine.groups.values()
-        going_on.append(sum(driver.applying.firing and driver._has_due_timers for driver in drivers))
+        going_on.append(
+            sum(driver.applying.is_firing_timers and driver._has_due_timers for driver in drivers)
+        )
         pass_turn_on(engine)
 
     def removes() -> bool:

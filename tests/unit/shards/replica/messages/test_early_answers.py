@@ -41,7 +41,7 @@ def _answered(effects: Effects) -> list[int]:
 def test_many_answers_leave_before_the_round_ends_unless_the_node_serves_watches() -> None:
     node = SingleNode()
     session = node.session()
-    records = session.puts(2 * MANY)
+    records = session.encode_puts(2 * MANY)
     early, late = _ask(node, records[:MANY], 10_000)
     assert len(early) >= MANY // 2 and len(late) < MANY // 2
     request = WatchRequest(1, GROUP, SLOT, 1, *session.map, 0, MapMachine.TYPE, FROM_NOW, 0, b"", 1 << 20)
@@ -57,17 +57,19 @@ def test_more_answering_groups_mean_more_answers_in_each_early_batch(
 ) -> None:
     three = ThreeNodes()
     each = 256 // groups
-    records = [(GroupId(n + 1), record) for n in range(groups) for record in three.sessions[n].puts(each)]
+    records = [
+        (GroupId(n + 1), record) for n in range(groups) for record in three.sessions[n].encode_puts(each)
+    ]
     leader = three.nodes[NODES[0]]
     sizes: list[int] = []
-    carry_out = leader._carry_out
+    carry_out = leader._handle_effects
 
     def count(effects: Effects) -> None:
         if answered := _answered(effects):
             sizes.append(len(answered))
         carry_out(effects)
 
-    monkeypatch.setattr(leader, "_carry_out", count)
+    monkeypatch.setattr(leader, "_handle_effects", count)
     three.put(records)
     for _ in range(8):
         three.turn()

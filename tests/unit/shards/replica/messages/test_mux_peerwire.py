@@ -18,19 +18,19 @@ from quorate.raftgroup.types import Entry, EntryKind, Index, Message, MessageKin
 from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.messages.wire import (
     SectionKind,
-    are_alike,
     decode_answer_section,
-    decode_beats,
     decode_forward_section,
+    decode_heartbeats,
     decode_raft,
+    differ_only_in_receiver,
     encode_answer_section,
-    encode_beat,
     encode_forward_section,
+    encode_heartbeat,
+    encode_peer_frame,
     encode_raft,
-    frame,
-    readdressed,
-    section,
-    sections,
+    encode_section,
+    replace_receiver,
+    split_sections,
 )
 
 u64 = st.integers(0, 2**64 - 1)
@@ -50,7 +50,7 @@ FIELDS = (
 
 
 def only_section(data: bytes) -> tuple[int, bytes]:
-    [found] = sections(data)
+    [found] = split_sections(data)
     return found
 
 
@@ -118,8 +118,10 @@ def test_an_entry_is_encoded_once_for_all_its_receivers() -> None:
 def test_a_copy_for_another_receiver_differs_only_in_the_receiver(datas: list[bytes], receiver: int) -> None:
     sent = an_append(*datas)
     other = altered(sent, "receiver", receiver)
-    assert are_alike(sent, other)
-    assert readdressed(encode_raft(GroupId(5), sent), ReplicaId(receiver)) == encode_raft(GroupId(5), other)
+    assert differ_only_in_receiver(sent, other)
+    assert replace_receiver(encode_raft(GroupId(5), sent), ReplicaId(receiver)) == encode_raft(
+        GroupId(5), other
+    )
 
 
 @pytest.mark.parametrize("name", [*(name for name in FIELDS if name != "receiver"), "entries"])
@@ -130,8 +132,8 @@ def test_messages_that_differ_in_more_than_the_receiver_are_not_alike(name: str)
         "reject": [True],
     }
     for other in others.get(name, [99]):
-        assert not are_alike(sent, altered(sent, name, other))
-        assert not are_alike(altered(sent, name, other), sent)
+        assert not differ_only_in_receiver(sent, altered(sent, name, other))
+        assert not differ_only_in_receiver(altered(sent, name, other), sent)
 
 
 def test_sections_for_several_followers_equal_those_for_each_alone() -> None:
@@ -206,14 +208,14 @@ def test_unknown_kinds_and_flags_are_refused(at: int, value: int) -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 255), st.binary(max_size=40)), max_size=10))
 def test_sections_of_a_frame_come_back_in_order(parts: list[tuple[int, bytes]]) -> None:
-    payload = b"".join(section(kind, data) for kind, data in parts)
-    assert list(sections(payload)) == parts
+    payload = b"".join(encode_section(kind, data) for kind, data in parts)
+    assert list(split_sections(payload)) == parts
 
 
 def test_a_section_that_exceeds_its_frame_is_refused_after_the_earlier_ones() -> None:
-    whole = section(9, b"first")
-    for rest in (b"\1", section(9, b"second")[:-1]):
-        found = sections(whole + rest)
+    whole = encode_section(9, b"first")
+    for rest in (b"\1", encode_section(9, b"second")[:-1]):
+        found = split_sections(whole + rest)
         assert next(found) == (9, b"first")
         with pytest.raises(ProtocolError):
             next(found)
@@ -225,7 +227,7 @@ def test_garbage_raises_nothing_but_protocol_errors(data: bytes) -> None:
         decode_raft,
         decode_forward_section,
         decode_answer_section,
-        lambda payload: list(sections(payload)),
+        lambda payload: list(split_sections(payload)),
     ]
     for decode in decoders:
         try:
@@ -248,9 +250,9 @@ def test_forwarded_operations_and_their_answers_are_decoded(
 
 
 def test_our_own_oversized_frame_is_an_invariant_violation() -> None:
-    assert frame(4, b"xy") == struct.pack(">IBBH", 2, 4, 0, 0) + b"xy"
+    assert encode_peer_frame(4, b"xy") == struct.pack(">IBBH", 2, 4, 0, 0) + b"xy"
     with pytest.raises(InvariantViolation):
-        frame(4, bytes(PEER_FRAME_BYTES_MAX + 1))
+        encode_peer_frame(4, bytes(PEER_FRAME_BYTES_MAX + 1))
 
 
 def test_heartbeats_of_many_groups_in_one_section_keep_each_its_own_term_and_commit() -> None:
@@ -270,7 +272,7 @@ def test_heartbeats_of_many_groups_in_one_section_keep_each_its_own_term_and_com
         )
         for group in range(200)
     ]
-    found = list(decode_beats(b"".join(encode_beat(group, message) for group, message in sent)))
+    found = list(decode_heartbeats(b"".join(encode_heartbeat(group, message) for group, message in sent)))
     assert [group for group, _ in found] == list(range(200))
     for (_, before), (_, after) in zip(sent, found, strict=True):
         for field in ("kind", "sender", "receiver", "term", "index", "commit", "context", "clock", "reject"):
@@ -279,9 +281,9 @@ def test_heartbeats_of_many_groups_in_one_section_keep_each_its_own_term_and_com
 
 @pytest.mark.parametrize("cut", [1, 40])
 def test_malformed_heartbeats_are_refused(cut: int) -> None:
-    beat = encode_beat(GroupId(1), Message(MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3)))
+    beat = encode_heartbeat(GroupId(1), Message(MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3)))
     with pytest.raises(ProtocolError):
-        list(decode_beats(beat[:-cut]))
-    vote = encode_beat(GroupId(1), Message(MessageKind.VOTE, ReplicaId(1), ReplicaId(2), Term(3)))
+        list(decode_heartbeats(beat[:-cut]))
+    vote = encode_heartbeat(GroupId(1), Message(MessageKind.VOTE, ReplicaId(1), ReplicaId(2), Term(3)))
     with pytest.raises(ProtocolError):
-        list(decode_beats(beat + vote))
+        list(decode_heartbeats(beat + vote))

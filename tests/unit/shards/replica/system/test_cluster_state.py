@@ -18,10 +18,10 @@ from quorate.shards.replica.system.records import (
     create_group_record,
     delete_group_record,
     end_move_record,
-    forget_record,
+    forget_node_record,
     level_record,
     member_record,
-    place_record,
+    placement_record,
     setting_record,
 )
 from quorate.shards.replica.system.state import Member, NodeState, PlacedReplica, ReplicaRole
@@ -70,11 +70,11 @@ def test_a_record_that_names_no_replaced_node_keeps_the_recorded_one(level: int,
 
 def test_a_node_is_forgotten_only_without_replicas_and_its_id_never_returns() -> None:
     cluster = Cluster()
-    assert "has a replica of group" in cluster.refusal(forget_record(NodeId(3)))
+    assert "has a replica of group" in cluster.refusal(forget_node_record(NodeId(3)))
     cluster.apply(admit_record(*NEW))
     placed = cluster.state.placements[SYSTEM_GROUP]
-    cluster.apply(place_record(SYSTEM_GROUP, placed, placed[:-1]))
-    assert cluster.apply(forget_record(NodeId(4))).code == Code.OK
+    cluster.apply(placement_record(SYSTEM_GROUP, placed, placed[:-1]))
+    assert cluster.apply(forget_node_record(NodeId(4))).code == Code.OK
     assert NodeId(4) not in cluster.state.members
     assert unpack(cluster.apply(admit_record(*NEW)).result) == [5, 17]
 
@@ -86,11 +86,11 @@ def test_a_change_of_replicas_names_the_present_ones() -> None:
     present = cluster.state.placements[group]
     leaving = present[0]._replace(role=ReplicaRole.LEAVING)
     wanted = (*present[1:], PlacedReplica(ReplicaId(0), NodeId(4)), leaving)
-    assert cluster.apply(place_record(group, present, wanted)).code == Code.OK
+    assert cluster.apply(placement_record(group, present, wanted)).code == Code.OK
     placed = cluster.state.placements[group]
     assert placed == (*present[1:], PlacedReplica(ReplicaId(17), NodeId(4)), leaving)
     assert cluster.state.initial_replicas_of(group) == tuple(one.replica for one in present)
-    assert "have changed meanwhile" in cluster.refusal(place_record(group, present, wanted))
+    assert "have changed meanwhile" in cluster.refusal(placement_record(group, present, wanted))
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,9 @@ def test_a_change_of_replicas_names_the_present_ones() -> None:
 )
 def test_a_group_keeps_a_voter_and_one_replica_a_node(wanted: list[PlacedReplica], reason: str) -> None:
     cluster = Cluster()
-    assert reason in cluster.refusal(place_record(GroupId(1), cluster.state.placements[GroupId(1)], wanted))
+    assert reason in cluster.refusal(
+        placement_record(GroupId(1), cluster.state.placements[GroupId(1)], wanted)
+    )
 
 
 def test_a_group_is_created_once_and_deleted_only_without_slots() -> None:

@@ -46,7 +46,7 @@ def placed(state: ClusterState, node: int) -> Placement:
 def test_group_0_has_a_replica_on_every_founding_node() -> None:
     founding = InitialCluster(NODES, groups=4, replicas=3)
     for node in NODES:
-        stored = Placement(node.id, KnownCluster()).form(founding)
+        stored = Placement(node.id, KnownCluster()).prepare_bootstrap(founding)
         assert stored.identity.group == SYSTEM_GROUP
         assert stored.membership.incoming == (1, 2, 3, 4, 5)
         assert stored.identity.replica == node.id
@@ -59,7 +59,7 @@ def test_replicas_of_a_group_start_from_the_same_owned_slots(replicas: int) -> N
     starts: dict[GroupId, set[tuple[int, ...]]] = {}
     replica_ids: Counter[int] = Counter()
     for node in NODES:
-        for stored, slots, _ in placed(state, node.id).missing({}):
+        for stored, slots, _ in placed(state, node.id).find_missing_replicas({}):
             starts.setdefault(stored.identity.group, set()).add((*stored.membership.incoming, -1, *slots))
             replica_ids[stored.identity.replica] += 1
     del starts[SYSTEM_GROUP]
@@ -74,7 +74,7 @@ def test_first_leaders_take_turns_among_the_nodes() -> None:
     first = Counter(
         node.id
         for node in NODES
-        for stored, _, leads_first in placed(state, node.id).missing({})
+        for stored, _, leads_first in placed(state, node.id).find_missing_replicas({})
         if leads_first and stored.identity.group != SYSTEM_GROUP
     )
     assert set(first.values()) == {2}

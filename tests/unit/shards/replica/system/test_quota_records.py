@@ -8,7 +8,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import decode_record
 from quorate.shards.replica.system import quotas
-from quorate.shards.replica.system.quotas import Kind
+from quorate.shards.replica.system.quotas import QuotaKind
 
 IDS = frozenset(PrimitiveId(SlotId(number % 100), Revision(number + 1)) for number in range(12_000))
 
@@ -41,60 +41,65 @@ def read_by_older_release(
 
 
 def test_a_node_of_an_older_release_reads_the_quotas_of_keys_alone() -> None:
-    settings = log({}, quotas.quota_records({}, "my-shop", {Kind.KEYS: 10, Kind.BYTES: 2000}))
-    assert quotas.quotas(settings) == {"my-shop": {Kind.KEYS: 10, Kind.BYTES: 2000}}
+    settings = log({}, quotas.quota_records({}, "my-shop", {QuotaKind.KEYS: 10, QuotaKind.BYTES: 2000}))
+    assert quotas.read_quotas(settings) == {"my-shop": {QuotaKind.KEYS: 10, QuotaKind.BYTES: 2000}}
     one = frozenset((PrimitiveId(SlotId(3), Revision(5)),))
-    over = log(settings, quotas.reached_records(settings, "my-shop", {Kind.BYTES: 3000}, one))
+    over = log(settings, quotas.reached_quota_records(settings, "my-shop", {QuotaKind.BYTES: 3000}, one))
     assert read_by_older_release(over) == ({"my-shop": 10}, {})
-    over = log(settings, quotas.reached_records(settings, "my-shop", {Kind.KEYS: 11, Kind.BYTES: 3000}, one))
+    over = log(
+        settings,
+        quotas.reached_quota_records(settings, "my-shop", {QuotaKind.KEYS: 11, QuotaKind.BYTES: 3000}, one),
+    )
     assert read_by_older_release(over) == ({"my-shop": 10}, {"my-shop": one})
 
 
 def test_quotas_of_an_older_release_hold_here() -> None:
     one = PrimitiveId(SlotId(3), Revision(5))
     settings = {"quota-shop": 10, "over-quota-shop": [one.to_bytes()], "paused": True}
-    assert quotas.quotas(settings) == {"shop": {Kind.KEYS: 10}}
-    found = quotas.refusals(settings)
+    assert quotas.read_quotas(settings) == {"shop": {QuotaKind.KEYS: 10}}
+    found = quotas.build_refusals(settings)
     assert found.primitives[one].storing.code == Code.QUOTA
     assert "'shop' has reached its quota of 10 keys" in found.namespaces["shop"].storing.text
 
 
 def test_a_namespace_of_any_number_of_primitives_can_reach_its_quota() -> None:
-    settings = log({}, quotas.quota_records({}, "", {Kind.KEYS: 12_000}))
-    over = log(settings, quotas.reached_records(settings, "", {Kind.KEYS: 12_000}, IDS))
-    found = quotas.refusals(over)
+    settings = log({}, quotas.quota_records({}, "", {QuotaKind.KEYS: 12_000}))
+    over = log(settings, quotas.reached_quota_records(settings, "", {QuotaKind.KEYS: 12_000}, IDS))
+    found = quotas.build_refusals(over)
     assert found.primitives.keys() == IDS
     assert "quota set '' --keys N" in found.namespaces[""].storing.text
-    assert quotas.reached_records(over, "", {Kind.KEYS: 12_000}, IDS) == []
-    fewer = log(over, quotas.reached_records(over, "", {Kind.KEYS: 12_000}, list(IDS)[:100]))
-    assert len(quotas.refusals(fewer).primitives) == 100
-    assert log(fewer, quotas.reached_records(fewer, "", {}, ())) == settings
+    assert quotas.reached_quota_records(over, "", {QuotaKind.KEYS: 12_000}, IDS) == []
+    fewer = log(over, quotas.reached_quota_records(over, "", {QuotaKind.KEYS: 12_000}, list(IDS)[:100]))
+    assert len(quotas.build_refusals(fewer).primitives) == 100
+    assert log(fewer, quotas.reached_quota_records(fewer, "", {}, ())) == settings
 
 
 def test_a_raised_quota_lifts_the_refusals_at_once() -> None:
-    settings = log({}, quotas.quota_records({}, "shop", {Kind.BYTES: 1000}))
-    over = log(settings, quotas.reached_records(settings, "shop", {Kind.BYTES: 1200}, list(IDS)[:5]))
-    text = quotas.refusals(over).namespaces["shop"].storing.text
+    settings = log({}, quotas.quota_records({}, "shop", {QuotaKind.BYTES: 1000}))
+    over = log(
+        settings, quotas.reached_quota_records(settings, "shop", {QuotaKind.BYTES: 1200}, list(IDS)[:5])
+    )
+    text = quotas.build_refusals(over).namespaces["shop"].storing.text
     assert "'shop' has reached its quota of 1000 bytes: it has 1200; remove something" in text
     assert "`quorate quota set shop --bytes N`" in text
-    raised = log(over, quotas.quota_records(over, "shop", {Kind.BYTES: 1300}))
-    assert quotas.refusals(raised) == ({}, {})
+    raised = log(over, quotas.quota_records(over, "shop", {QuotaKind.BYTES: 1300}))
+    assert quotas.build_refusals(raised) == ({}, {})
 
 
 def test_the_records_of_an_older_leader_end_a_refusal_of_keys() -> None:
-    settings = log({}, quotas.quota_records({}, "shop", {Kind.KEYS: 10}))
-    over = log(settings, quotas.reached_records(settings, "shop", {Kind.KEYS: 12}, list(IDS)[:5]))
-    assert quotas.reached(over) == {"shop": {Kind.KEYS: 12}}
+    settings = log({}, quotas.quota_records({}, "shop", {QuotaKind.KEYS: 10}))
+    over = log(settings, quotas.reached_quota_records(settings, "shop", {QuotaKind.KEYS: 12}, list(IDS)[:5]))
+    assert quotas.read_reached_quotas(over) == {"shop": {QuotaKind.KEYS: 12}}
     del over["over-quota-shop"]
-    assert quotas.refusals(over) == ({}, {})
+    assert quotas.build_refusals(over) == ({}, {})
 
 
 def test_the_reserve_is_half_of_the_second_count_and_does_not_grow() -> None:
-    settings = empty = log({}, quotas.quota_records({}, "shop", {Kind.KEYS: 10}))
+    settings = empty = log({}, quotas.quota_records({}, "shop", {QuotaKind.KEYS: 10}))
     for keys, has_reserve in ((12, True), (100, True), (149, True), (150, False), (150, False), (20, True)):
-        settings = log(settings, quotas.reserve_records(settings, "shop", {Kind.KEYS: keys}))
-        settings = log(settings, quotas.reached_records(settings, "shop", {Kind.KEYS: keys}, ()))
-        assert quotas.refusals(settings).namespaces["shop"].has_reserve is has_reserve
+        settings = log(settings, quotas.reserve_records(settings, "shop", {QuotaKind.KEYS: keys}))
+        settings = log(settings, quotas.reached_quota_records(settings, "shop", {QuotaKind.KEYS: keys}, ()))
+        assert quotas.build_refusals(settings).namespaces["shop"].has_reserve is has_reserve
     settings = log(settings, quotas.reserve_records(settings, "shop", {}))
-    assert not quotas.refusals(settings).namespaces["shop"].has_reserve, "as below level 13"
-    assert log(settings, quotas.reached_records(settings, "shop", {}, ())) == empty
+    assert not quotas.build_refusals(settings).namespaces["shop"].has_reserve, "as below level 13"
+    assert log(settings, quotas.reached_quota_records(settings, "shop", {}, ())) == empty

@@ -44,16 +44,16 @@ def test_calls_that_leave_together_are_timed_by_one_look_at_the_clock() -> None:
     clock = Watch()
     counts = Counts(clock, slow_ms=500)
     counts.round_us = 1_000_000
-    counts.applied(
+    counts.count_applied_entry(
         GROUP,
         entry(Fire(1), PUT, PUT, Register(bytes(16), 1, 1000), arrived_us=999_000),
         [DONE, DONE, None, DONE],
     )
-    counts.applied(GROUP, entry(PUT, arrived_us=0), [MISSED])
-    counts.answered(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, 1_000_000)
+    counts.count_applied_entry(GROUP, entry(PUT, arrived_us=0), [MISSED])
+    counts.count_answered_query(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, 1_000_000)
     clock.us = 1_000_400
-    counts.settle()
-    counts.settle()
+    counts.record_latencies()
+    counts.record_latencies()
     assert clock.reads == 1
     puts, gets = counts.commands[MapMachine.TYPE], counts.queries[MapMachine.TYPE]
     assert [puts.outcomes[code] for code in (Code.OK, Code.CONDITION, Code.PENDING)] == [1, 1, 1]
@@ -71,10 +71,10 @@ def test_reads_that_are_answered_together_are_counted_one_by_one_and_share_a_slo
     other = GET._replace(type=Type.CATALOG, op=1)
     for settled in range(1, 20):  # Some rounds are sampled.
         for request, (query, answer) in enumerate([(GET, DONE), (GET, MISSED), (GET, DONE), (other, DONE)]):
-            counts.answered(GROUP, Origin(NodeId(1), 0, request), query, answer, clock.us)
-        counts.answered(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, clock.us - 1_000_000)
+            counts.count_answered_query(GROUP, Origin(NodeId(1), 0, request), query, answer, clock.us)
+        counts.count_answered_query(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, clock.us - 1_000_000)
         clock.us += 300
-        counts.settle()
+        counts.record_latencies()
         gets, lookups = counts.queries[MapMachine.TYPE], counts.queries[Type.CATALOG]
         assert (gets.outcomes[Code.OK], gets.outcomes[Code.CONDITION]) == (3 * settled, settled)
         assert gets.durations.sum_us == settled * (4 * 300 + 1_000_000)
@@ -102,5 +102,5 @@ def test_an_engine_round_reads_the_clock_once_and_once_more_if_it_answers_calls(
     node.reads = node.rounds = 0
     node.round()
     assert (node.reads, node.rounds) == (1, 1)
-    assert len(node.ask(session.puts(16))) == 16
+    assert len(node.ask(session.encode_puts(16))) == 16
     assert node.reads == node.rounds + 1

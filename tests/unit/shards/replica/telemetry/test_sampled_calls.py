@@ -14,7 +14,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, 
 from quorate.primitives.wire.records import Command, CommandBatch, Fire, Query, Record, encode_answer
 from quorate.raftgroup.types import Term
 from quorate.shards.replica.interfaces.requests import NO_REPLY, Origin, ProposedEntry
-from quorate.shards.replica.telemetry.busiest import KINDS_MAX, WINDOW_US, Busiest, Sampled
+from quorate.shards.replica.telemetry.busiest import COMBINATIONS_MAX, WINDOW_US, CallSample, CallSampler
 from quorate.shards.replica.telemetry.counts import Counts
 
 ORDERS, USERS = PrimitiveId(5, Revision(1)), PrimitiveId(9, Revision(4))
@@ -43,7 +43,7 @@ def get(key: str) -> Query:
 def applied(counts: Counts, group: int, *records: Record) -> None:
     origins = [NO_REPLY if isinstance(record, Fire) else CLIENT for record in records]
     entry = ProposedEntry(Term(1), records, origins, counts.round_us, counts.round_us)
-    counts.applied(GroupId(group), entry, [DONE] * len(records))
+    counts.count_applied_entry(GroupId(group), entry, [DONE] * len(records))
 
 
 def test_estimates_are_close_to_the_calls_however_they_share_entries_and_rounds() -> None:
@@ -62,10 +62,10 @@ def test_estimates_are_close_to_the_calls_however_they_share_entries_and_rounds(
                 real.update((ORDERS, encode_key(one)) for one in keys)
             applied(counts, group, *records, Fire(1))
         if choose.random() < 0.5:
-            counts.answered(GroupId(7), CLIENT, get("hot"), DONE, counts.round_us)
+            counts.count_answered_query(GroupId(7), CLIENT, get("hot"), DONE, counts.round_us)
             real[USERS, encode_key("hot")] += 1
-        counts.settle()
-    found, span_s = counts.busiest.lately(counts.round_us)
+        counts.record_latencies()
+    found, span_s = counts.busiest.recent_counts(counts.round_us)
     assert span_s == pytest.approx(8, abs=0.02)
     estimated: Counter[tuple[PrimitiveId, bytes]] = Counter()
     for sampled, count in found.items():
@@ -83,14 +83,14 @@ def test_figures_end_one_to_two_windows_after_the_calls() -> None:
     counts.round_us = WINDOW_US // 2
     for _ in range(80):
         applied(counts, 1, put(ANN, ORDERS, "a"))
-        counts.settle()
-    expected = {Sampled(GroupId(1), MapMachine.TYPE, ORDERS, encode_key("a"), ANN, 0): 80}
-    assert counts.busiest.lately(WINDOW_US + WINDOW_US // 2) == (expected, WINDOW_US / 1e6)
-    assert counts.busiest.lately(2 * WINDOW_US)[0] == {}
+        counts.record_latencies()
+    expected = {CallSample(GroupId(1), MapMachine.TYPE, ORDERS, encode_key("a"), ANN, 0): 80}
+    assert counts.busiest.recent_counts(WINDOW_US + WINDOW_US // 2) == (expected, WINDOW_US / 1e6)
+    assert counts.busiest.recent_counts(2 * WINDOW_US)[0] == {}
 
 
 def test_memory_is_bounded_however_many_keys_there_are() -> None:
-    busiest = Busiest()
-    for number in range(KINDS_MAX + 10):
+    busiest = CallSampler()
+    for number in range(COMBINATIONS_MAX + 10):
         busiest.add_query(0, GroupId(1), CLIENT, get(str(number)), 1)
-    assert len(busiest.lately(0)[0]) == KINDS_MAX
+    assert len(busiest.recent_counts(0)[0]) == COMBINATIONS_MAX

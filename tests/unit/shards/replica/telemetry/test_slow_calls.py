@@ -8,7 +8,7 @@ from quorate.primitives.wire.records import Command, CommandBatch, Fire, Query, 
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.replica.group.proposals import Waiters
 from quorate.shards.replica.interfaces.requests import NO_REPLY, Origin, ProposedEntry
-from quorate.shards.replica.telemetry.slow_calls import NOTED_MAX, WINDOW_US, SlowCalls
+from quorate.shards.replica.telemetry.slow_calls import LINES_PER_WINDOW_MAX, WINDOW_US, SlowCalls
 
 GROUP = GroupId(3)
 PRIMITIVE = PrimitiveId(5, Revision(1))
@@ -93,9 +93,9 @@ def test_a_query_is_noted_with_its_wait() -> None:
 
 def test_lines_are_limited_and_the_others_counted() -> None:
     slow = SlowCalls(500)
-    for _ in range(NOTED_MAX + 2):
+    for _ in range(LINES_PER_WINDOW_MAX + 2):
         slow.add_query(GROUP, GET, 1, 0, 0, 600_000)
-    assert len(slow.take(600_000)) == NOTED_MAX
+    assert len(slow.take(600_000)) == LINES_PER_WINDOW_MAX
     assert not slow.take(600_000 + WINDOW_US - 1)
     assert list(slow.take(600_000 + WINDOW_US)) == [{"left_out": 2}]
     slow.add_query(GROUP, GET, 1, 0, 0, 600_000 + WINDOW_US)
@@ -106,8 +106,8 @@ def test_the_way_through_a_sequencer_does_not_count_against_the_disk() -> None:
     made = ProposedEntry(Term(1), [PUT], [CLIENT], 1000, 1000)
     waiters, slow = Waiters(), SlowCalls(100)
     waiters.add(Index(7), made)
-    waiters.written(Index(7), 301_000)
-    waiters.synced(Index(7), 303_000)
+    waiters.on_written(Index(7), 301_000)
+    waiters.on_synced(Index(7), 303_000)
     slow.add_entry(GROUP, made, 304_000)
     [line] = slow.take(304_000)
     assert (line["sync_ms"], line["replication_ms"]) == (2, 301)

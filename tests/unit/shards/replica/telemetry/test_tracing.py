@@ -29,11 +29,11 @@ from quorate.bench.load.micro.steps import FakeNode
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.client.client import attach
-from quorate.router.session.network.connections import TRACES_A_FRAME_MAX
+from quorate.router.session.network.connections import TRACES_PER_FRAME_MAX
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.effects import Effects
-from quorate.shards.replica.telemetry.traces import CONTEXT_BYTES, WAITING_MAX, Traces
+from quorate.shards.replica.telemetry.traces import CONTEXT_BYTES, PENDING_REQUESTS_MAX, Traces
 from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, PAUSE_S
 
@@ -315,17 +315,17 @@ class TracedNodes(ThreeNodes):
         self.traced: list[tuple[int, Any]] = []
         super().__init__()
 
-    def _carry(self, sender: NodeId, effects: Effects) -> None:
+    def _deliver(self, sender: NodeId, effects: Effects) -> None:
         self.traced += [(sender, call) for call in effects.traced]
-        super()._carry(sender, effects)
+        super()._deliver(sender, effects)
 
 
 def test_a_forwarded_call_is_traced_by_the_node_that_leads() -> None:
     three = TracedNodes()
     for one in three.nodes.values():
-        one.engine.counts.traces.are_exported = True
+        one.engine.counts.traces.exports_spans = True
     group, context = GroupId(1), bytes(range(CONTEXT_BYTES))
-    (record,) = three.sessions[0].puts(1)
+    (record,) = three.sessions[0].encode_puts(1)
     follower = three.nodes[NodeId(2)]
     announced = encode_control(FrameKind.TRACES, [[7, context]])[HEADER_BYTES:]
     follower.put("client_opened", 5, Caller("test"))
@@ -339,18 +339,18 @@ def test_a_forwarded_call_is_traced_by_the_node_that_leads() -> None:
     assert [name for name, _ in call.steps] == ["propose", "sync", "commit", "apply"]
     times = [call.arrived_us, *(ended_us for _, ended_us in call.steps)]
     assert times == sorted(times)
-    assert not any(one.engine.counts.traces.are_expected for one in three.nodes.values())
+    assert not any(one.engine.counts.traces.has_pending for one in three.nodes.values())
 
 
 def test_contexts_of_calls_that_never_come_are_forgotten() -> None:
     traces = Traces()
-    for request in range(WAITING_MAX + 5):
-        traces.announce(1, [[request, bytes(CONTEXT_BYTES)]])
+    for request in range(PENDING_REQUESTS_MAX + 5):
+        traces.add_from_client(1, [[request, bytes(CONTEXT_BYTES)]])
     assert not traces.pop(1, 4)
     assert traces.pop(1, 5) == (bytes(CONTEXT_BYTES),)
     for wrong in ([7], [[1, b"short"]], [["1", bytes(CONTEXT_BYTES)]]):
         with pytest.raises(ProtocolError, match=r"malformed TRACES: .*expected \[\[request id"):
-            traces.announce(1, wrong)
+            traces.add_from_client(1, wrong)
 
 
 @pytest.mark.parametrize("share", [-0.1, 1.5, True, "all"])
@@ -388,5 +388,5 @@ def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path:
 
 def test_a_request_keeps_only_as_many_contexts_as_a_client_sends_in_one_frame() -> None:
     traces = Traces()
-    traces.announce(1, [[7, bytes(CONTEXT_BYTES)]] * (TRACES_A_FRAME_MAX + 5))
-    assert len(traces.pop(1, 7)) == TRACES_A_FRAME_MAX
+    traces.add_from_client(1, [[7, bytes(CONTEXT_BYTES)]] * (TRACES_PER_FRAME_MAX + 5))
+    assert len(traces.pop(1, 7)) == TRACES_PER_FRAME_MAX

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.shards.runtime.peers.awaited import AwaitedPeers, named_peers
+from quorate.shards.runtime.peers.awaited import AwaitedPeers, peers_found_by_dns
 from tests.helpers.mux_places import QUICK, log, places
 from tests.helpers.router_server import until
 
@@ -40,16 +40,16 @@ async def test_a_started_node_awaits_only_a_peer_that_another_reaches(is_alive: 
             await in_a.saw("up", "c", "c1")
         async with b.running() as in_b:
             await in_b.saw("up", "a", "a1")
-            assert b.mux.awaited() == (["c"] if is_alive else [])
-            b.mux.found("c", c.cluster["c"])
-            await until(lambda: not b.mux.awaited())
+            assert b.mux.awaited_peers() == (["c"] if is_alive else [])
+            b.mux.on_peer_located("c", c.cluster["c"])
+            await until(lambda: not b.mux.awaited_peers())
 
 
 def test_the_wait_is_only_for_names_of_other_hosts_and_has_an_end() -> None:
     hosts = {"a": "pod-0", "a.2": "pod-0", "b": "pod-1", "c": "pod-2", "d": "::1"}
-    awaited = AwaitedPeers(named_peers("a", {name: [(host, 7500)] for name, host in hosts.items()}))
-    awaited.met("b", misses_peer=False)
-    awaited.met("a.2", misses_peer=True)
+    awaited = AwaitedPeers(peers_found_by_dns("a", {name: [(host, 7500)] for name, host in hosts.items()}))
+    awaited.on_connected("b", misses_peer=False)
+    awaited.on_connected("a.2", misses_peer=True)
     assert awaited.names == ["c"]
     awaited.give_up()
     assert not awaited.names

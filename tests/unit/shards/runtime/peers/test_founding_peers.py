@@ -15,13 +15,19 @@ from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.node.platform import SystemClock
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.messages.wire import SectionKind, section
+from quorate.shards.replica.messages.wire import SectionKind, encode_section
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
-from quorate.shards.runtime.peers.bootstrap import Founder, Started
+from quorate.shards.runtime.peers.bootstrap import Bootstrapper, StartOptions
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.peers.peers import Peers
-from quorate.shards.runtime.process.config import Address, NodeFailed, NodeRemoved, StartError, address_text
+from quorate.shards.runtime.process.config import (
+    Address,
+    NodeFailed,
+    NodeRemoved,
+    StartError,
+    format_host_port,
+)
 from tests.helpers.fake_engine import FakeEngine
 from tests.helpers.ports import free_ports
 from tests.helpers.waiting import GUARD_S
@@ -84,8 +90,8 @@ class Node:
         if formed:
             engine.foundings = [InitialCluster((), 0, 0)]
         self.boots += 1
-        listed = tuple((name, address_text(self.cluster[name])) for name in sorted(self.cluster))
-        started = Started(
+        listed = tuple((name, format_host_port(self.cluster[name])) for name in sorted(self.cluster))
+        started = StartOptions(
             self.name,
             f"client-of-{self.name}:1",
             dict(listed)[self.name],
@@ -96,7 +102,7 @@ class Node:
             "/data",
         )
         peers = Peers(
-            Founder(started, self.record, formed=formed),
+            Bootstrapper(started, self.record, formed=formed),
             engine,
             name=self.name,
             store_id=self.record.store_id,
@@ -177,7 +183,7 @@ async def test_sections_reach_the_engine_under_the_peers_id() -> None:
     async with a.running() as in_a, b.running() as in_b:
         await in_a.until(lambda: bool(in_a.events))
         await in_b.until(lambda: bool(in_b.events))
-        data = section(SectionKind.HASH, b"x")
+        data = encode_section(SectionKind.HASH, b"x")
         a.mux.send("b", [(Priority.LOG, data)])
         await in_b.until(lambda: len(in_b.events) == 2)
         assert in_b.events == [("up", 1, b"a1".ljust(16)), ("sections", 1, data)]
@@ -283,7 +289,7 @@ async def test_a_removed_founding_node_stops_although_no_connection_was_made_sin
     a, b, c = a_cluster()
     await form(a, b, c)
     infos = {
-        NodeId(at): NodeInfo(NodeId(at), name, "", address_text(a.cluster[name]), name.encode().ljust(16))
+        NodeId(at): NodeInfo(NodeId(at), name, "", format_host_port(a.cluster[name]), name.encode().ljust(16))
         for at, name in enumerate("ab", 1)
     }
     a_map = ShardMap(4, b"c" * 16, b"salt", infos, {}, [0] * SLOTS, [1] * SLOTS)
@@ -299,7 +305,7 @@ async def test_a_removed_founding_node_stops_although_no_connection_was_made_sin
                 nursery.start_soon(run)
                 await in_a.until(lambda: ("up", 3) in [event[:2] for event in in_a.events])
                 in_a.cluster = removed
-                a.peers.follow(removed)
+                a.peers.on_cluster_change(removed)
         else:
             c.engine = FakeEngine()
             in_a.cluster = in_b.cluster = removed

@@ -12,11 +12,11 @@ from quorate.primitives.errors import InvariantViolation, ProtocolError
 from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.runtime.peers.bootstrap import (
-    Founder,
+    Bootstrapper,
+    BootstrapStatement,
     ListMismatch,
-    Started,
-    Statement,
-    compare,
+    StartOptions,
+    check_compatibility,
     decode_statement,
     encode_statement,
 )
@@ -64,7 +64,7 @@ class Node:
         age_ms: int = 0,
     ) -> None:
         cluster = tuple((each, f"{each}:1") for each in names)
-        self.started = Started(
+        self.started = StartOptions(
             name, f"{name}:2", f"{name}:1", cluster, groups, len(names), together, f"/data/{name}"
         )
         self.record = record or Record(store(name))
@@ -73,14 +73,14 @@ class Node:
         self.start()
 
     def start(self) -> None:
-        self.founder = Founder(self.started, self.record, formed=self.formed)
+        self.founder = Bootstrapper(self.started, self.record, formed=self.formed)
         self.settle()
 
     def settle(self) -> None:
         self.formed = self.formed or self.founder.formed
 
     @property
-    def statement(self) -> Statement:
+    def statement(self) -> BootstrapStatement:
         return self.founder.statement(self.age_ms)
 
     def hear(self, other: Node) -> str:
@@ -123,7 +123,7 @@ def test_three_nodes_form_of_the_set_of_their_stores() -> None:
     talk(*nodes)
     for node in nodes:
         assert node.formed
-        founding = node.founder.founding()
+        founding = node.founder.build_initial_cluster()
         assert [(info.id, info.name, info.store_id) for info in founding.nodes] == [
             (1, "a", store("a")),
             (2, "b", store("b")),
@@ -198,7 +198,7 @@ def test_a_founder_that_missed_the_forming_joins_after_a_restart() -> None:
     assert not c.formed
     assert c.hear(a) == ""
     assert c.formed
-    assert [info.client_address for info in c.founder.founding().nodes] == ["a:2", "b:2", "c:2"]
+    assert [info.client_address for info in c.founder.build_initial_cluster().nodes] == ["a:2", "b:2", "c:2"]
 
 
 def test_a_formed_cluster_refuses_a_node_with_an_emptied_directory() -> None:
@@ -327,12 +327,12 @@ def test_a_formed_node_restarted_with_another_list_says_so() -> None:
     nodes = a_cluster()
     talk(*nodes)
     with pytest.raises(ListMismatch, match="was founded with nodes a, b, c; --cluster lists a, b"):
-        Founder(Node("a", "ab").started, nodes[0].record, formed=True)
+        Bootstrapper(Node("a", "ab").started, nodes[0].record, formed=True)
 
 
 def test_a_replica_of_group_0_without_a_founding_record_is_damage() -> None:
     with pytest.raises(StoreDamaged):
-        Founder(Node("a").started, Record(store("a")), formed=True)
+        Bootstrapper(Node("a").started, Record(store("a")), formed=True)
 
 
 def test_a_statement_is_decoded_as_it_was_encoded() -> None:
@@ -345,7 +345,7 @@ def test_a_statement_is_decoded_as_it_was_encoded() -> None:
     assert round_trip(together) == together
 
 
-def round_trip(statement: Statement) -> Statement:
+def round_trip(statement: BootstrapStatement) -> BootstrapStatement:
     return decode_statement(encode_statement(statement)[HEADER_BYTES:])
 
 
@@ -377,7 +377,7 @@ def test_at_most_one_cluster_forms_despite_crashes_and_wiped_stores(seed: int) -
     nodes = {name: Node(name, names) for name in names}
     lives = dict.fromkeys(names, 0)
     formed: set[tuple[tuple[str, bytes], ...]] = set()
-    said: list[Statement] = []
+    said: list[BootstrapStatement] = []
     wipes = dice.randrange(3)
     for step in range(200):
         one, other = dice.sample(list(names), 2)
@@ -398,10 +398,10 @@ def test_at_most_one_cluster_forms_despite_crashes_and_wiped_stores(seed: int) -
         else:
             said.append(nodes[other].statement)
             mine, theirs = nodes[one].statement, nodes[other].statement
-            there = compare(theirs, mine)
-            here = compare(mine, theirs)
+            there = check_compatibility(theirs, mine)
+            here = check_compatibility(mine, theirs)
             assert (here.i_stop, here.they_stop) == (there.they_stop, there.i_stop)
-            assert (here.accepted, bool(here.reason)) == (there.accepted, bool(there.reason))
+            assert (here.is_compatible, bool(here.reason)) == (there.is_compatible, bool(there.reason))
             nodes[one].hear(nodes[other])
         formed |= {node.founder.founding_set for node in nodes.values() if node.formed}
     for first in formed:

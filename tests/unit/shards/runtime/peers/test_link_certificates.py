@@ -37,7 +37,7 @@ class Pair:
         for place, other in ((self.changing, self.judging), (self.judging, self.changing)):
             [known] = place.mux._certificates._proofs.values()
             while True:
-                if not known.is_due and known.session.certificate.serial == self.shown[other].serial:
+                if not known.needs_recheck and known.session.certificate.serial == self.shown[other].serial:
                     break
                 await trio.sleep(0.01)
 
@@ -73,7 +73,7 @@ async def test_a_connection_lasts_through_a_change_of_the_ca(connected):
             await pair.known()
         for place in pair.shown:
             pair.load(place, new.pem)
-            assert not any(one.lapse for one in place.mux._certificates._proofs.values())
+            assert not any(one.distrust_reason for one in place.mux._certificates._proofs.values())
         await pair.known()
         assert pair.stayed()
 

@@ -9,28 +9,28 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.node.platform import SystemClock
-from quorate.shards.replica.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels
+from quorate.shards.replica.system.levels import LEGACY_LEVELS, OWN_LEVELS, Levels
 from quorate.shards.replica.system.records import (
     admit_record,
-    forget_record,
+    forget_node_record,
     member_record,
-    place_record,
+    placement_record,
     setting_record,
 )
 from quorate.shards.replica.system.state import NodeState, Setting
-from quorate.shards.runtime.peers.bootstrap import Joined
+from quorate.shards.runtime.peers.bootstrap import JoinedMember
 from quorate.shards.runtime.peers.handshake import Hello, Purpose, RefusalCode
 from quorate.shards.runtime.peers.membership import (
     JoinRequest,
-    admission,
+    build_admission,
     decode_admission,
-    decode_request,
+    decode_join_request,
     encode_admission,
-    encode_request,
-    objection_to_asking,
-    objection_to_joining,
-    objection_to_member,
-    objection_to_taking_name,
+    encode_join_request,
+    find_join_refusal,
+    find_member_refusal,
+    find_name_reuse_refusal,
+    find_old_member_refusal,
 )
 from quorate.shards.runtime.peers.peers import Peers
 from tests.helpers.cluster_state import NEW, Cluster
@@ -42,15 +42,15 @@ def hello(node: int, name: str, store_id: bytes, levels: Levels = OWN_LEVELS) ->
 
 
 def code(cluster: Cluster, theirs: Hello) -> str | None:
-    refusal = objection_to_member(cluster.state, theirs)
+    refusal = find_member_refusal(cluster.state, theirs)
     return None if refusal is None else refusal.code
 
 
 def test_a_new_further_process_asks_no_member_that_would_take_it_for_a_computer() -> None:
     former = hello(2, "n2", b"", Levels(1, 7))
-    assert "needs level 10" in objection_to_asking(hello(0, "n1+2", b""), former).text
-    assert objection_to_asking(hello(0, "n1+2", b""), hello(2, "n2", b"")) is None
-    assert objection_to_asking(hello(0, "n4", b""), former) is None
+    assert "needs level 10" in find_old_member_refusal(hello(0, "n1+2", b""), former).text
+    assert find_old_member_refusal(hello(0, "n1+2", b""), hello(2, "n2", b"")) is None
+    assert find_old_member_refusal(hello(0, "n4", b""), former) is None
 
 
 def test_a_removed_node_is_told_so_and_one_that_is_newer_than_the_state_is_accepted() -> None:
@@ -60,8 +60,8 @@ def test_a_removed_node_is_told_so_and_one_that_is_newer_than_the_state_is_accep
     cluster.apply(admit_record(*NEW))
     assert code(cluster, new) is None
     placed = cluster.state.placements[SYSTEM_GROUP]
-    cluster.apply(place_record(SYSTEM_GROUP, placed, placed[:-1]))
-    cluster.apply(forget_record(NodeId(4)))
+    cluster.apply(placement_record(SYSTEM_GROUP, placed, placed[:-1]))
+    cluster.apply(forget_node_record(NodeId(4)))
     assert code(cluster, new) == RefusalCode.REMOVED
 
 
@@ -69,24 +69,24 @@ def test_a_peer_with_another_store_or_an_old_program_is_refused() -> None:
     cluster = Cluster()
     assert code(cluster, hello(2, "n2", b"\2" * 16)) is None
     assert code(cluster, hello(2, "n2", b"?" * 16)) == RefusalCode.DISCONNECT
-    assert code(cluster, hello(2, "n2", b"\2" * 16, FORMER_LEVELS)) == RefusalCode.UPGRADE
+    assert code(cluster, hello(2, "n2", b"\2" * 16, LEGACY_LEVELS)) == RefusalCode.UPGRADE
 
 
 def test_a_cluster_of_the_former_level_admits_no_node() -> None:
-    refusal = objection_to_joining(Cluster(level=1).state, hello(0, "n4", b"4" * 16))
+    refusal = find_join_refusal(Cluster(level=1).state, hello(0, "n4", b"4" * 16))
     assert refusal is not None
     assert (refusal.code, "quorate cluster upgrade" in refusal.text) == (RefusalCode.STOP, True)
-    unformed = objection_to_joining(None, hello(0, "n4", b"4" * 16))
+    unformed = find_join_refusal(None, hello(0, "n4", b"4" * 16))
     assert unformed is not None and unformed.code == RefusalCode.DISCONNECT
 
 
 def test_frames_about_joining_are_checked() -> None:
     request = JoinRequest("c:1", "p:1", True, (("rack", "7"), ("zone", "a")))
-    assert decode_request(encode_request(request)) == request
-    admitted = admission(Cluster().state, NodeId(4), ReplicaId(17))
+    assert decode_join_request(encode_join_request(request)) == request
+    admitted = build_admission(Cluster().state, NodeId(4), ReplicaId(17))
     assert decode_admission(encode_admission(admitted)) == admitted
-    for decode in (decode_request, decode_admission):
-        for payload in (b"", b"\x80", encode_request(request) + b"x", encode_request(request)[:-3]):
+    for decode in (decode_join_request, decode_admission):
+        for payload in (b"", b"\x80", encode_join_request(request) + b"x", encode_join_request(request)[:-3]):
             with pytest.raises(ProtocolError):
                 decode(payload)
 
@@ -95,7 +95,7 @@ def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_i
     cluster, engine = Cluster(), FakeEngine()
     cluster.apply(admit_record(*NEW))
     peers = Peers(
-        Joined("n4", b"5" * 16, "client:1", "peer:1", b"c" * 16),
+        JoinedMember("n4", b"5" * 16, "client:1", "peer:1", b"c" * 16),
         engine,
         name="n4",
         store_id=b"5" * 16,
@@ -104,8 +104,8 @@ def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_i
         clock=SystemClock(),
         wake=engine.wake,
     )
-    peers.follow(cluster.state)
-    assert peers.hello(Purpose.CARRY, "n1").node == 5
+    peers.on_cluster_change(cluster.state)
+    assert peers.build_hello(Purpose.CARRY, "n1").node == 5
 
 
 async def test_a_member_that_has_missed_a_removal_does_not_admit_the_removed_node_anew() -> None:
@@ -113,8 +113,8 @@ async def test_a_member_that_has_missed_a_removal_does_not_admit_the_removed_nod
     cluster.apply(admit_record(*NEW))
     engine.cluster = cluster.state
     placed = cluster.state.placements[SYSTEM_GROUP]
-    cluster.apply(place_record(SYSTEM_GROUP, placed, placed[:-1]))
-    cluster.apply(forget_record(NodeId(4)))
+    cluster.apply(placement_record(SYSTEM_GROUP, placed, placed[:-1]))
+    cluster.apply(forget_node_record(NodeId(4)))
 
     def propose(record, answered) -> None:
         answer = cluster.apply(record)
@@ -122,7 +122,7 @@ async def test_a_member_that_has_missed_a_removal_does_not_admit_the_removed_nod
 
     engine.propose, before = propose, cluster.state
     peers = Peers(
-        Joined("n1", b"\1" * 16, "client:1", "peer:1", b"c" * 16),
+        JoinedMember("n1", b"\1" * 16, "client:1", "peer:1", b"c" * 16),
         engine,
         name="n1",
         store_id=b"\1" * 16,
@@ -161,7 +161,7 @@ def test_a_new_node_waits_for_a_name_while_a_group_needs_the_node_that_has_it(
 ) -> None:
     cluster = lost(3)
     cluster.apply(setting_record(Setting.LOSS_ACCEPTED, accepted))
-    refusal = objection_to_taking_name(cluster.state, hello(0, "n3", b"4" * 16), up)
+    refusal = find_name_reuse_refusal(cluster.state, hello(0, "n3", b"4" * 16), up)
     if remedy is None:
         assert refusal is None
     else:
@@ -171,4 +171,4 @@ def test_a_new_node_waits_for_a_name_while_a_group_needs_the_node_that_has_it(
 
 @pytest.mark.parametrize("theirs", [hello(3, "n3", b"\3" * 16), hello(0, "n4", b"4" * 16)])
 def test_neither_the_lost_node_itself_nor_another_name_waits(theirs: Hello) -> None:
-    assert objection_to_taking_name(lost(3).state, theirs, {NodeId(1)}) is None
+    assert find_name_reuse_refusal(lost(3).state, theirs, {NodeId(1)}) is None

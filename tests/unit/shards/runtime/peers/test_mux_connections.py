@@ -13,7 +13,13 @@ import trio.testing
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, frame, section, sections
+from quorate.shards.replica.messages.wire import (
+    PeerFrameKind,
+    SectionKind,
+    encode_peer_frame,
+    encode_section,
+    split_sections,
+)
 from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.runtime.peers import pending
 from quorate.shards.runtime.peers.handshake import (
@@ -55,7 +61,7 @@ class RawPeer(FrameStream):
         if (await self.next() or (0,))[0] != PeerFrameKind.WELCOME:
             return
         other = Owner(name, dict.fromkeys((name, owner.name), ("x", 1)), b"")
-        await self.stream.send_all(other.statement())
+        await self.stream.send_all(other.build_founding_frame())
         found = await self.next()
         assert found is not None
         assert found[0] == PeerFrameKind.FOUNDING
@@ -105,7 +111,7 @@ async def test_a_heartbeat_overtakes_a_section_that_has_begun() -> None:
     async with a.running() as in_a, b.running() as in_b:
         await in_a.saw("up", "b", "b1")
         a.mux.send("b", [log(bytes(1 << 20))])
-        a.mux.send("b", [(Priority.CONTROL, section(SectionKind.RAFT, b"heartbeat"))])
+        a.mux.send("b", [(Priority.CONTROL, encode_section(SectionKind.RAFT, b"heartbeat"))])
         await in_b.until(lambda: len(in_b.payloads) == 2)
         assert [part for _, part in in_b.payloads] == [b"heartbeat", bytes(1 << 20)]
 
@@ -151,12 +157,12 @@ async def test_heartbeats_overtake_the_queue_of_a_slow_peer(raw: Connect) -> Non
         await peer.meet(in_b, "a")
         await in_b.saw("up", "a", "boot")
         b.mux.send("a", [log(b"x".ljust(1 << 20)) for _ in range(30)])
-        b.mux.send("a", [(Priority.CONTROL, section(SectionKind.RAFT, b"heartbeat"))])
+        b.mux.send("a", [(Priority.CONTROL, encode_section(SectionKind.RAFT, b"heartbeat"))])
         before = 0
         while True:
             found = await peer.next()
             assert found is not None
-            parts = [part for _, part in sections(found[1])]
+            parts = [part for _, part in split_sections(found[1])]
             if b"heartbeat" in parts:
                 break
             before += len(parts)
@@ -171,7 +177,7 @@ async def test_a_silent_peer_is_disconnected_and_one_that_only_pings_is_not(raw:
         await in_b.saw("up", "a", "boot")
         for _ in range(IMPATIENT.silent_beats_max * 3 // 2):
             await trio.sleep(IMPATIENT.beat_s)
-            await peer.stream.send_all(frame(PeerFrameKind.PING, b""))
+            await peer.stream.send_all(encode_peer_frame(PeerFrameKind.PING, b""))
         assert ("down", "a") not in in_b.events
         await in_b.saw("down", "a")  # The socket is still open.
 
@@ -208,9 +214,9 @@ GARBAGE = {
     "bytes": bytes(range(255, 0, -1)),
     "oversized": struct.pack(">IBBH", 4097, PeerFrameKind.HELLO, 0, 0),
     "huge": struct.pack(">IBBH", 0xFFFFFFFF, PeerFrameKind.HELLO, 0, 0),
-    "not a greeting": frame(PeerFrameKind.SECTIONS, section(1, b"x")),
-    "no envelope": frame(PeerFrameKind.HELLO, b"\xff\xff"),
-    "another version": frame(PeerFrameKind.HELLO, bytes((0x82, PEER_VERSION + 1, 0))),
+    "not a greeting": encode_peer_frame(PeerFrameKind.SECTIONS, encode_section(1, b"x")),
+    "no envelope": encode_peer_frame(PeerFrameKind.HELLO, b"\xff\xff"),
+    "another version": encode_peer_frame(PeerFrameKind.HELLO, bytes((0x82, PEER_VERSION + 1, 0))),
 }
 
 
@@ -259,7 +265,7 @@ async def test_a_host_that_fills_the_port_displaces_only_its_own_connections(
 ) -> None:
     hosts = iter(["10.0.0.1", *4 * ["10.0.0.2"]])
     monkeypatch.setattr(pending, "HANDSHAKES_MAX", 3)
-    monkeypatch.setattr(pending, "counted_host", lambda host: next(hosts))
+    monkeypatch.setattr(pending, "connection_count_key", lambda host: next(hosts))
     (b,) = places("b")
     async with b.running() as in_b:
         connected = []
@@ -308,13 +314,13 @@ async def test_the_latest_cause_is_known_for_each_peer_that_cannot_be_reached() 
     first, second = places("ab")
     async with first.running():
         with trio.fail_after(GUARD_S):
-            while "b" not in first.mux.problems():  # noqa: ASYNC110  # There is no event for it.
+            while "b" not in first.mux.connection_problems():  # noqa: ASYNC110  # There is no event for it.
                 await trio.sleep(0.01)
-            assert "connection refused" in first.mux.problems()["b"]
+            assert "connection refused" in first.mux.connection_problems()["b"]
             async with second.running() as owner:
                 await owner.saw("up", "a", "a1")
                 await first.owner.saw("up", "b", "b1")
-                assert first.mux.problems() == {}
+                assert first.mux.connection_problems() == {}
 
 
 async def test_a_node_probes_peers_that_do_not_dial_it() -> None:
@@ -352,7 +358,7 @@ async def test_a_changed_statement_reaches_every_peer_that_is_up() -> None:
             await owner.saw("up", "a", "a1")
         await in_a.saw("up", "b", "b1")
         await in_a.saw("up", "c", "c1")
-        a.mux.tell_all(in_a.statement())
+        a.mux.broadcast_statement(in_a.build_founding_frame())
         await in_b.saw("statement", "a")
         await in_c.saw("statement", "a")
 
@@ -374,8 +380,8 @@ async def test_a_statement_that_changes_during_a_handshake_is_sent_again(raw: Co
         received = [await peer.next(), await peer.next()]
         assert [found[0] for found in received if found] == [PeerFrameKind.WELCOME, PeerFrameKind.FOUNDING]
         in_b.said = in_b.said._replace(groups=2)
-        b.mux.tell_all(in_b.statement())
+        b.mux.broadcast_statement(in_b.build_founding_frame())
         other = Owner("a", a.cluster, b"")
-        await peer.stream.send_all(other.statement())
-        assert await peer.next() == (PeerFrameKind.FOUNDING, in_b.statement()[HEADER_BYTES:])
+        await peer.stream.send_all(other.build_founding_frame())
+        assert await peer.next() == (PeerFrameKind.FOUNDING, in_b.build_founding_frame()[HEADER_BYTES:])
         await in_b.saw("up", "a", "boot")

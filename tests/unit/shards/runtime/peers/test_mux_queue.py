@@ -8,7 +8,7 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.wire.frames import Splitter
 from quorate.shards.replica.interfaces.effects import Priority
-from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, section, sections
+from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, encode_section, split_sections
 from quorate.shards.runtime.peers.queue import FRAME_BYTES_TARGET, PeerQueue
 
 
@@ -25,7 +25,7 @@ class Wire:
         self._splitter.push(data)
         while (found := self._splitter.pop()) is not None:
             assert found[0] == PeerFrameKind.SECTIONS
-            self.frames.append(list(sections(found[1])))
+            self.frames.append(list(split_sections(found[1])))
         if self.full:
             self.queued_bytes = len(data)
         return True
@@ -36,19 +36,19 @@ class Wire:
 
 
 def control(text: str) -> tuple[int, bytes]:
-    return Priority.CONTROL, section(SectionKind.RAFT, text.encode())
+    return Priority.CONTROL, encode_section(SectionKind.RAFT, text.encode())
 
 
 def log(text: str, size: int = 0) -> tuple[int, bytes]:
-    return Priority.LOG, section(SectionKind.RAFT, text.encode().ljust(size))
+    return Priority.LOG, encode_section(SectionKind.RAFT, text.encode().ljust(size))
 
 
 def bulk(text: str) -> tuple[int, bytes]:
-    return Priority.BULK, section(SectionKind.RAFT, text.encode())
+    return Priority.BULK, encode_section(SectionKind.RAFT, text.encode())
 
 
 def forward(text: str) -> tuple[int, bytes]:
-    return Priority.LOG, section(SectionKind.FORWARD, text.encode())
+    return Priority.LOG, encode_section(SectionKind.FORWARD, text.encode())
 
 
 def test_a_round_leaves_as_one_frame_most_urgent_first_and_otherwise_in_order() -> None:

@@ -19,19 +19,19 @@ from quorate.shards.replica.messages.wire import (
     SectionKind,
     encode_answer_section,
     encode_forward_section,
+    encode_peer_frame,
+    encode_section,
     encode_traces_section,
     encode_withdrawn_section,
-    frame,
     lane_of,
-    section,
-    sections,
+    split_sections,
 )
-from quorate.shards.runtime.peers.link import Pieces
+from quorate.shards.runtime.peers.link import SectionAssembler
 from quorate.shards.runtime.peers.queue import QUEUED_BYTES_MAX, TURN_BYTES_MIN, PeerQueue
-from quorate.shards.runtime.peers.window import DELAY_S, WINDOW_BYTES_MIN, Window
+from quorate.shards.runtime.peers.window import QUEUE_DELAY_S, WINDOW_BYTES_MIN, Window
 
 LARGE = bytes(1_000_000)
-HEARTBEAT = section(SectionKind.HEARTBEATS, b"")
+HEARTBEAT = encode_section(SectionKind.HEARTBEATS, b"")
 
 
 class Link:
@@ -48,7 +48,7 @@ class Link:
         self.backlog_s = 0.0
         """The longest time that a heartbeat would have waited in the link's buffer."""
         self.frames: deque[tuple[float, int, bytes]] = deque()
-        self._splitter, self._pieces = Splitter(PEER_FRAME_BYTES_MAX), Pieces()
+        self._splitter, self._pieces = Splitter(PEER_FRAME_BYTES_MAX), SectionAssembler()
 
     def send(self, data: bytes) -> bool:
         self._splitter.push(data)
@@ -67,16 +67,16 @@ class Link:
             self.now_s, kind, payload = self.frames.popleft()
             self.kinds.add(kind)
             if kind == PeerFrameKind.MARK:
-                self.queue.confirmed(self.told_us)
+                self.queue.on_receipt(self.told_us)
                 self.queue.pump()
             else:
                 whole = self._pieces.add(payload) if kind == PeerFrameKind.PIECE else payload
-                self.arrived += [section(*found) for found in sections(whole or b"")]
+                self.arrived += [encode_section(*found) for found in split_sections(whole or b"")]
         return self.arrived
 
 
 def of_group(group: int, data: bytes) -> bytes:
-    return section(SectionKind.RAFT, group.to_bytes(4, "big") + b"\x05" + data)
+    return encode_section(SectionKind.RAFT, group.to_bytes(4, "big") + b"\x05" + data)
 
 
 def request(connection: int, data: bytes) -> bytes:
@@ -87,7 +87,7 @@ BULK = {
     "entries": of_group(1, LARGE),
     "request": request(1, LARGE),
     "answer": encode_answer_section(1, 1, LARGE),
-    "snapshot": section(SectionKind.SNAPSHOT, LARGE),
+    "snapshot": encode_section(SectionKind.SNAPSHOT, LARGE),
 }
 
 
@@ -134,7 +134,7 @@ def test_each_lane_arrives_whole_and_in_order(seed: int, is_paced: bool) -> None
 @pytest.mark.parametrize("rate", [250_000, 2_500_000, 10_000_000])
 def test_the_link_is_kept_busy_but_its_buffer_stays_short(rate: int, round_trip_s: float) -> None:
     link = Link(rate, round_trip_s)
-    link.queue.measure()
+    link.queue.measure_round_trip()
     count = max(4, rate // 250_000)
     link.put(*[request(1, LARGE)] * count)
     assert len(link.run()) == count
@@ -147,8 +147,8 @@ def test_buffers_stay_short_while_receipts_wait_behind_the_other_direction(rate:
     ends = [Link(rate), Link(rate)]
     events: list[tuple[float, int, int, int]] = []
     for end in ends:
-        end.window.measure()
-        end.window.confirmed(0)
+        end.window.start_measurement()
+        end.window.on_receipt(0)
         end.put(*[request(1, LARGE)] * 20)
     number = 0
     while ends[0].now_s < 5:
@@ -160,9 +160,9 @@ def test_buffers_stay_short_while_receipts_wait_behind_the_other_direction(rate:
         ends[0].now_s, _, at, kind = heapq.heappop(events)
         ends[1].now_s = ends[0].now_s
         if kind == PeerFrameKind.MARK:
-            ends[at].send(frame(PeerFrameKind.RECEIPT, b""))
+            ends[at].send(encode_peer_frame(PeerFrameKind.RECEIPT, b""))
         elif kind == PeerFrameKind.RECEIPT:
-            ends[at].queue.confirmed(0)
+            ends[at].queue.on_receipt(0)
             ends[at].queue.pump()
     for end in ends:
         assert end.backlog_s < 0.25
@@ -186,7 +186,7 @@ def test_the_window_follows_a_longer_route_after_a_quiet_time() -> None:
     link.put(BULK["entries"])
     link.run()
     link.now_s, link.round_trip_s = link.now_s + 1, 0.4
-    link.queue.measure()
+    link.queue.measure_round_trip()
     link.run()
     link.put(*[BULK["entries"]] * 8)
     link.run()
@@ -198,7 +198,7 @@ def test_both_ends_use_the_shorter_round_trip() -> None:
     link.told_us = 1000
     link.put(BULK["entries"])
     link.run()
-    assert link.window.target_s == pytest.approx(DELAY_S + 0.002)
+    assert link.window.target_s == pytest.approx(QUEUE_DELAY_S + 0.002)
 
 
 def test_a_long_queue_drops_only_the_messages_of_groups_with_a_backlog() -> None:
@@ -211,15 +211,15 @@ def test_a_long_queue_drops_only_the_messages_of_groups_with_a_backlog() -> None
 def test_a_receipt_without_a_mark_is_refused() -> None:
     for is_paced in (True, False):
         with pytest.raises(ProtocolError, match="without a MARK"):
-            Link(is_paced=is_paced).queue.confirmed(0)
+            Link(is_paced=is_paced).queue.on_receipt(0)
 
 
 def test_pieces_that_are_malformed_or_never_end_are_refused() -> None:
     for payload in (b"", PIECE_HEADER.pack(1, True), PIECE_HEADER.pack(1, False) + bytes(TURN_BYTES_MIN - 1)):
         with pytest.raises(ProtocolError):
-            Pieces().add(payload)
+            SectionAssembler().add(payload)
     for lanes in ([1] * 9, range(QUEUED_BYTES_MAX // len(LARGE) + 1)):
-        pieces = Pieces()
+        pieces = SectionAssembler()
         for lane in lanes[:-1]:
             pieces.add(PIECE_HEADER.pack(lane, False) + LARGE)
         with pytest.raises(ProtocolError, match="too large"):

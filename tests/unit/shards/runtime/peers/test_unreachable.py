@@ -27,7 +27,7 @@ from quorate.router.client.outages import Outage, Outages, log_outage
 from quorate.router.clocks import boottime_ms
 from quorate.router.links.dialing import NO_ANSWER
 from quorate.router.links.network import open_stream
-from quorate.shards.engine.health.rates import frame
+from quorate.shards.engine.health.rates import build_frame
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.process.config import Address
 from tests.helpers.devprocess import COMMAND, environment, free_port
@@ -191,10 +191,10 @@ def test_an_outage_is_reported_soon_and_then_rarely() -> None:
     outages = Outages(reported.append)
     outages.begin(0)
     for now_ms in range(0, 120_000, 500):
-        outages.failed(now_ms, {"a:1": NO_ANSWER}, is_refused=False)
+        outages.on_connection_failed(now_ms, {"a:1": NO_ANSWER}, is_refused=False)
     assert [outage.seconds for outage in reported] == [2, 62]
-    outages.ended(121_000)
-    outages.ended(122_000)
+    outages.on_connected(121_000)
+    outages.on_connected(122_000)
     assert (len(reported), reported[2].failures) == (3, {})
 
 
@@ -397,7 +397,7 @@ async def test_top_shows_a_cluster_that_went_down_as_down(
     for _ in range(2):
         with trio.fail_after(GUARD_S):
             nodes, answers = await survey.ask(0.1)
-        shown = frame(nodes, answers, None, 0)
+        shown = build_frame(nodes, answers, None, 0)
         assert [(node["name"], node["up"]) for node in shown["nodes"]] == [("n1", False)]
     assert not caplog.records
 

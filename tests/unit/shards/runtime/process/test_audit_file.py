@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from quorate.shards.engine.access.audit import TARGETS, Caller, Outcome, target_of
+from quorate.shards.engine.access.audit import TARGET_FORMATS, Caller, Outcome, format_target
 from quorate.shards.runtime.process import audit_file
 from quorate.shards.runtime.process.audit_file import REFUSALS_MAX, WINDOW_S, AuditFile
 
@@ -175,25 +175,25 @@ def test_only_a_regular_file_can_be_an_audit_log(path: Path, make: Callable[[Pat
 
 
 def test_a_target_shows_known_arguments_only() -> None:
-    assert target_of("member-remove", [3, False], "n{}".format) == "n3, cancelled: False"
-    assert target_of("session-end", [4, b"\x01\xff"], str) == "session 01ff in group 4"
-    assert target_of("slot-move", [2, 0, 99], str) == "slots 0 99 to group 2"
-    assert target_of("user-set", ["bob", ["shop", "audit"]], str) == "user bob, roles shop, audit"
-    assert target_of("role-set", ["shop", "read", None, "", "", True], str) == "role shop, right read"
-    narrow = target_of("role-set", ["shop", "read", "eu", "map", "o-", True], str)
+    assert format_target("member-remove", [3, False], "n{}".format) == "n3, cancelled: False"
+    assert format_target("session-end", [4, b"\x01\xff"], str) == "session 01ff in group 4"
+    assert format_target("slot-move", [2, 0, 99], str) == "slots 0 99 to group 2"
+    assert format_target("user-set", ["bob", ["shop", "audit"]], str) == "user bob, roles shop, audit"
+    assert format_target("role-set", ["shop", "read", None, "", "", True], str) == "role shop, right read"
+    narrow = format_target("role-set", ["shop", "read", "eu", "map", "o-", True], str)
     assert narrow == "role shop, right read, namespace 'eu', type map, names that begin with 'o-'"
-    assert target_of("user-add", ["bob", "secret"], str) == ""
+    assert format_target("user-add", ["bob", "secret"], str) == ""
 
 
 @pytest.mark.parametrize("arguments", [[], [None], ["{0}", b"\xff", {}, [1], 5, 6, 7]])
 def test_malformed_arguments_have_a_target_too(arguments: list[Any]) -> None:
     for operation in ("upgrade", "member-replace", "group-remove", "session-end", "group-transfer"):
-        assert target_of(operation, arguments, str)
+        assert format_target(operation, arguments, str)
 
 
-@pytest.mark.parametrize("operation", TARGETS)
+@pytest.mark.parametrize("operation", TARGET_FORMATS)
 def test_no_target_has_a_whole_session_id(operation: str) -> None:
     id = bytes(range(16))
     for given in (id, [id], *([id.hex()] if operation == "session-end" else [])):
-        target = target_of(operation, [given] * 6, str)
+        target = format_target(operation, [given] * 6, str)
         assert id.hex()[:13] not in target and repr(id) not in target

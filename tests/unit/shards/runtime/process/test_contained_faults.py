@@ -24,7 +24,7 @@ from quorate.router.links.poller import SystemPoller
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.peers.handshake import Refusal, RefusalCode, encode_refused
 from quorate.shards.runtime.process.config import NodeFailed, StartError
-from quorate.shards.runtime.process.faults import PAUSE_S_MAX, PAUSE_S_MIN, Contained, keep_running
+from quorate.shards.runtime.process.faults import PAUSE_S_MAX, PAUSE_S_MIN, ErrorBoundary, keep_running
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 
@@ -34,7 +34,7 @@ ENDING = (StoreFailed, StoreDamaged, StartError, NodeFailed, InvariantViolation,
 def test_a_fault_ends_its_block_and_is_logged_with_its_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     ended: list[str] = []
     for _ in range(3):
-        with Contained("making tea", lambda: ended.append("cleared up")) as block:
+        with ErrorBoundary("making tea", lambda: ended.append("cleared up")) as block:
             raise TypeError("str object expected; got None")
         assert block.has_failed
     assert ended == ["cleared up"] * 3
@@ -45,9 +45,9 @@ def test_a_fault_ends_its_block_and_is_logged_with_its_traceback(capsys: pytest.
 
 @pytest.mark.parametrize("kind", ENDING)
 def test_a_failed_store_or_a_broken_invariant_ends_the_node(kind: type[BaseException]) -> None:
-    with pytest.raises(kind), Contained("a connection"):
+    with pytest.raises(kind), ErrorBoundary("a connection"):
         raise kind("x")
-    with pytest.raises(BaseExceptionGroup) as raised, Contained("a connection"):
+    with pytest.raises(BaseExceptionGroup) as raised, ErrorBoundary("a connection"):
         raise BaseExceptionGroup("", [ValueError("y"), kind("x")])
     assert [type(error) for error in raised.value.exceptions] == [kind]
 
@@ -59,7 +59,7 @@ async def test_a_block_that_is_cancelled_while_it_fails_ends_as_cancelled() -> N
         finally:
             raise ValueError("at the end")
 
-    with trio.move_on_after(0) as scope, Contained("a connection") as block:
+    with trio.move_on_after(0) as scope, ErrorBoundary("a connection") as block:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(fail)
             nursery.start_soon(trio.sleep_forever)

@@ -9,8 +9,14 @@ import weakref
 import pytest
 import trio
 
-from quorate.shards.runtime.process.garbage import CHECK_S, GROWTH, LARGE_BLOCKS, collect_garbage, is_due
-from quorate.shards.runtime.process.tuning import short_pauses
+from quorate.shards.runtime.process.garbage import (
+    CHECK_INTERVAL_S,
+    GROWTH_FACTOR,
+    LARGE_BLOCKS,
+    collect_garbage,
+    is_collection_due,
+)
+from quorate.shards.runtime.process.tuning import tune_for_low_latency
 
 
 class Cycle:
@@ -19,24 +25,29 @@ class Cycle:
 
 
 async def test_an_old_cycle_is_freed_once_memory_has_grown(autojump_clock) -> None:
-    with short_pauses():
+    with tune_for_low_latency():
         async with trio.open_nursery() as nursery:
             nursery.start_soon(collect_garbage)
-            await trio.sleep(CHECK_S / 2)
+            await trio.sleep(CHECK_INTERVAL_S / 2)
             blocks = sys.getallocatedblocks()
             cycle = Cycle(blocks // 4 if blocks < LARGE_BLOCKS / 2 else 2 * blocks)
             gc.collect(1)
             found = weakref.ref(cycle)
             del cycle
             assert found() is not None
-            await trio.sleep(CHECK_S)
+            await trio.sleep(CHECK_INTERVAL_S)
             assert found() is None
             nursery.cancel_scope.cancel()
 
 
 @pytest.mark.parametrize(
     ("kept", "growth", "expected"),
-    [(400_000, 1.01, False), (400_000, GROWTH, True), (LARGE_BLOCKS, 1.5, False), (LARGE_BLOCKS, 2, True)],
+    [
+        (400_000, 1.01, False),
+        (400_000, GROWTH_FACTOR, True),
+        (LARGE_BLOCKS, 1.5, False),
+        (LARGE_BLOCKS, 2, True),
+    ],
 )
 def test_a_large_process_collects_only_when_it_has_doubled(kept, growth, expected) -> None:
-    assert is_due(round(kept * growth), kept) is expected
+    assert is_collection_due(round(kept * growth), kept) is expected

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.shards.runtime.process import interpreter
-from quorate.shards.runtime.process.interpreter import is_preferred, optimization_of
+from quorate.shards.runtime.process.interpreter import classify_build, is_preferred
 
 ROOT = Path(__file__).parents[5]
 USUAL = ("posix_prefix", "venv")
@@ -35,7 +35,7 @@ USUAL = ("posix_prefix", "venv")
     ],
 )
 def test_the_settings_of_a_build_tell_whether_it_is_optimized(settings, schemes, expected):
-    assert optimization_of(settings, schemes) == expected
+    assert classify_build(settings, schemes) == expected
 
 
 def test_the_file_run_alone_tells_make_whether_to_prefer_this_python():
@@ -45,7 +45,7 @@ def test_the_file_run_alone_tells_make_whether_to_prefer_this_python():
 
 @pytest.mark.parametrize(("minor", "expected"), [(10, False), (14, True), (15, False)])
 def test_only_a_python_that_can_run_a_node_is_preferred(minor, expected, monkeypatch):
-    monkeypatch.setattr(interpreter, "optimization", lambda: interpreter.OPTIMIZED)
+    monkeypatch.setattr(interpreter, "detect_optimization", lambda: interpreter.OPTIMIZED)
     has_headers = is_preferred()
     monkeypatch.setattr(interpreter, "sys", SimpleNamespace(version_info=(3, minor, 0)))
     assert is_preferred() == (expected and has_headers)

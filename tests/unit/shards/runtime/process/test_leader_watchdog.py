@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted, shielded
+from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted, uninterruptible
 from quorate.shards.runtime.process import machine_watchdog
-from quorate.shards.runtime.process.machine_watchdog import watching_machines
+from quorate.shards.runtime.process.machine_watchdog import run_machine_watchdog
 
 
 @pytest.fixture(autouse=True)
@@ -48,7 +48,7 @@ def in_other_thread(function):
 def test_an_endless_call_is_interrupted_and_its_resend_does_not_run(place, endless):
     def scenario():
         runs = []
-        with watching_machines([], handles_signals=True):
+        with run_machine_watchdog([], handles_signals=True):
             with pytest.raises(Interrupted) as interrupted:
                 run(endless)
             assert endless.__name__ in [entry.name for entry in interrupted.traceback]
@@ -64,7 +64,7 @@ def test_an_endless_call_is_interrupted_and_its_resend_does_not_run(place, endle
 def test_the_hosts_code_is_never_interrupted_halfway(place):
     steps = []
 
-    @shielded
+    @uninterruptible
     def use_tables():
         steps.append("began")
         for _ in range(60):
@@ -72,7 +72,7 @@ def test_the_hosts_code_is_never_interrupted_halfway(place):
         steps.append("ended")
 
     def scenario():
-        with watching_machines([], handles_signals=True), pytest.raises(Interrupted):
+        with run_machine_watchdog([], handles_signals=True), pytest.raises(Interrupted):
             run(lambda: (use_tables(), compute_for_ever()))
 
     place(scenario)
@@ -86,9 +86,9 @@ def test_a_burst_of_endless_commands_shortens_only_the_commands_of_its_state_mac
             pass
 
     monkeypatch.setattr(machine_watchdog, "DEBT_S", 0.001)
-    monkeypatch.setattr(machine_watchdog, "_repaid_s", lambda call: 0)
+    monkeypatch.setattr(machine_watchdog, "_debt_clock_s", lambda call: 0)
     monkeypatch.setattr(machine_watchdog, "OVERDUE_FACTOR", 1000)
-    with watching_machines([], handles_signals=True):
+    with run_machine_watchdog([], handles_signals=True):
         with pytest.raises(Interrupted):
             run(compute_for_ever)
         monkeypatch.setattr(machine_watchdog, "LEADER_CALL_S", 60)
@@ -100,8 +100,8 @@ def test_a_burst_of_endless_commands_shortens_only_the_commands_of_its_state_mac
 
 def test_a_call_that_may_have_deposed_its_leader_twice_is_refused(monkeypatch):
     monkeypatch.setattr(machine_watchdog, "LEADER_CALL_S", 60)
-    monkeypatch.setattr(machine_watchdog, "DEPOSING_S", 0)
-    with watching_machines([], handles_signals=True):
+    monkeypatch.setattr(machine_watchdog, "ELECTION_RISK_S", 0)
+    with run_machine_watchdog([], handles_signals=True):
         assert [run(lambda: "done") for _ in range(2)] == ["done"] * 2
         with pytest.raises(Interrupted):
             run(lambda: "done")

@@ -8,11 +8,11 @@ import pytest
 from quorate.router.links.poller import SystemPoller
 from quorate.shards.runtime.process.round_pacing import (
     INTERVAL_MAX_S,
-    REVIEW_S,
-    SCARCE_S,
+    SCARCITY_HOLD_S,
     SENDERS_MIN,
+    UPDATE_INTERVAL_S,
     RoundPacer,
-    queued_s,
+    read_cpu_wait_s,
 )
 
 
@@ -21,7 +21,7 @@ class Machine:
         self.now, self.queued, self.senders = 100.0, 7.0, 0
         self.pacer = RoundPacer(self.now, lambda: self.senders, lambda: self.queued)
 
-    def run(self, *, senders, queued_share, seconds=1.1 * REVIEW_S):
+    def run(self, *, senders, queued_share, seconds=1.1 * UPDATE_INTERVAL_S):
         """Returns the interval after that time."""
         self.senders = senders
         self.now += seconds
@@ -44,8 +44,8 @@ def test_the_interval_grows_with_the_clients_up_to_a_bound():
 def test_pauses_outlast_a_shortage_of_processors_only_for_a_while():
     machine = Machine()
     assert machine.run(senders=100, queued_share=0.3) > 0
-    assert machine.run(senders=100, queued_share=0, seconds=SCARCE_S / 2) > 0
-    assert machine.run(senders=100, queued_share=0, seconds=SCARCE_S) == 0
+    assert machine.run(senders=100, queued_share=0, seconds=SCARCITY_HOLD_S / 2) > 0
+    assert machine.run(senders=100, queued_share=0, seconds=SCARCITY_HOLD_S) == 0
 
 
 def test_pauses_end_when_the_clients_stop_calling():
@@ -55,7 +55,7 @@ def test_pauses_end_when_the_clients_stop_calling():
 
 
 def test_the_systems_count_of_queued_time_never_goes_back():
-    assert 0 <= queued_s() <= queued_s()
+    assert 0 <= read_cpu_wait_s() <= read_cpu_wait_s()
 
 
 def test_a_poller_counts_each_sender_once():

@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.frontends.monitoring.measured import CertificateNews
-from quorate.shards.node.maintenance import follow_files
+from quorate.shards.frontends.monitoring.measured import CertificateState
+from quorate.shards.node.maintenance import watch_certificates
 from quorate.shards.runtime.process.certificate import CannotReplace, NodeCertificateCheck
 from tests.helpers.pki import CLIENT, SERVER, Signed
 
@@ -32,11 +32,11 @@ def test_a_node_starts_with_any_certificate_and_takes_no_worse_one(tmp_path, use
 
 
 async def test_a_node_warns_while_its_certificate_lacks_client_authentication(tmp_path, autojump_clock):
-    ca, news = Signed("CA"), CertificateNews()
+    ca, news = Signed("CA"), CertificateState()
     files = Signed("n1", ca, [SERVER]).save(tmp_path / "n1", ca.pem)
     credentials = Credentials(files, check=NodeCertificateCheck())
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_files, credentials, ["127.0.0.1"], [], news)
+        nursery.start_soon(watch_certificates, credentials, ["127.0.0.1"], [], news)
         await trio.sleep(5)
         (warning,) = news.warnings
         assert warning.startswith(f"{files.cert}: its certificate is not valid for client authentication")

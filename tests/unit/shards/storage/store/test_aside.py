@@ -8,7 +8,7 @@ import pytest
 
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
-from quorate.shards.storage.store.set_aside import delete_store, stores_set_aside
+from quorate.shards.storage.store.set_aside import delete_store, list_set_aside_stores
 
 
 def make_store(path, name):
@@ -28,7 +28,7 @@ def test_only_the_files_of_stores_are_deleted(tmp_path, for_new_node):
     assert (kept / "backups" / "only").read_text() == "copy"
     assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == ["only", "only"]
     assert not (tmp_path / "+3").exists()
-    assert not stores_set_aside(tmp_path)
+    assert not list_set_aside_stores(tmp_path)
     if for_new_node:
         make_store(tmp_path, "n1")
         make_store(tmp_path / "+2", "n1+2")

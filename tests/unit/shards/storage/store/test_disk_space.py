@@ -10,7 +10,7 @@ import pytest
 
 from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.storage.store import space as space_module
-from quorate.shards.storage.store.space import FILE, DiskSpace
+from quorate.shards.storage.store.space import BALLAST_FILE, DiskSpace
 
 pytestmark = pytest.mark.interpreted
 MIB = 1 << 20
@@ -21,7 +21,7 @@ class Disk:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, directory: Path) -> None:
         self.free_mib, self.now, self.looks = 300, 0.0, 0
-        self._file = directory / FILE
+        self._file = directory / BALLAST_FILE
         monkeypatch.setattr(space_module.os, "statvfs", self._statvfs)
 
     def _statvfs(self, _: object) -> SimpleNamespace:
@@ -46,15 +46,15 @@ def test_a_node_takes_no_new_data_until_there_is_clearly_more_space(disk: Disk, 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for posix_fallocate")
 def test_space_that_was_kept_is_given_up_when_another_program_takes_all(disk: Disk, tmp_path: Path) -> None:
     space = DiskSpace(tmp_path, keeps=True, now=lambda: disk.now)
-    assert space.must_keep
-    space.keep()
-    assert not space.must_keep
-    assert (tmp_path / FILE).stat().st_size == 25 * MIB
+    assert space.should_create_ballast
+    space.create_ballast()
+    assert not space.should_create_ballast
+    assert (tmp_path / BALLAST_FILE).stat().st_size == 25 * MIB
     disk.free_mib, disk.now = 25, 1.0
     assert not space.has_room(5 * MIB)  # The other program may still be writing.
     disk.now = 1.6
     assert space.has_room(5 * MIB)
-    assert not (tmp_path / FILE).exists()
+    assert not (tmp_path / BALLAST_FILE).exists()
     disk.free_mib, disk.now = 12, 2.0
     assert not space.has_room()
     assert space.check(Shortage.LOW) == Shortage.SEVERE
@@ -72,5 +72,5 @@ def test_large_writes_count_although_the_disk_is_looked_at_seldom(disk: Disk, tm
 def test_a_node_that_stops_waits_for_no_space(disk: Disk, tmp_path: Path) -> None:
     space = DiskSpace(tmp_path, now=lambda: disk.now)
     disk.free_mib, disk.now = 0, 1.0
-    space.gives_up = True
+    space.is_stopping = True
     assert not space.wait_for_room()

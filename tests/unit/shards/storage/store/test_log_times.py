@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Term
-from quorate.shards.engine.elections import FEW
-from quorate.shards.storage.store.log_times import SAVED_MS, LogTimes, MemoryNotes
+from quorate.shards.engine.elections import UNTHROTTLED_MAX
+from quorate.shards.storage.store.log_times import SAVE_INTERVAL_MS, LogTimes, MemoryNotes
 from tests.helpers.stepped_engines import GROUP, NODES, Engines
 
 RUNS_MS, DOWN_MS = 2000, 700
@@ -32,7 +32,7 @@ def test_an_idle_groups_time_goes_on_although_all_its_nodes_are_killed_again_and
             engines.run(5)
         engines.run(5)
     passed_ms, counted_ms = engines.clock.now_ms - began_ms, log_time_ms(engines) - began
-    assert 6 * (RUNS_MS - SAVED_MS) <= counted_ms <= passed_ms - 6 * DOWN_MS
+    assert 6 * (RUNS_MS - SAVE_INTERVAL_MS) <= counted_ms <= passed_ms - 6 * DOWN_MS
 
 
 def test_a_note_holds_until_another_entry_carries_a_time() -> None:
@@ -64,7 +64,7 @@ def test_a_damaged_note_does_not_count() -> None:
 
 def test_a_full_disk_ends_no_node_whose_groups_wait_for_a_leader() -> None:
     """Their last entries are not in the store yet."""
-    engines = Engines(groups=FEW + 1)
+    engines = Engines(groups=UNTHROTTLED_MAX + 1)
     leader = engines.leader.node
     full, other = (node for node in NODES if node != leader)
     engines.disks[NodeId(full)].refusing = True

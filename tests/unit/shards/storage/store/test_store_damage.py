@@ -37,7 +37,7 @@ def write_rounds(store: RocksStore, rounds: int, synced: int, size: int = 300) -
         assert store.write(batch)
         if number <= synced:
             store.sync()
-            store.synced(number)
+            store.on_synced(number)
     store.sync()  # Later rounds are in the file, but were not acknowledged.
 
 
@@ -260,7 +260,7 @@ def test_damaged_row_of_state_is_noticed_when_it_is_read(tmp_path: Path) -> None
     batch = store.batch(6)
     for number in range(5_000):
         batch.put_state(GROUP, 1, b"%06d" % number, b"value %d" % number * 20)
-    batch.applied(GROUP, Index(5), Membership((ReplicaId(1),)))
+    batch.set_applied(GROUP, Index(5), Membership((ReplicaId(1),)))
     assert store.write(batch)
     store._families[2].flush(True)
     store.close()
@@ -381,7 +381,7 @@ def test_damage_found_by_a_read_marks_the_store(data: Path) -> None:
     directory = StoreDirectory.open(data, "n1")
     store = RocksStore.open(directory)
     batch = store.batch(ROUNDS + 1)
-    batch.applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
+    batch.set_applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
     assert store.write(batch)
     store.close()
     directory.close()
@@ -405,7 +405,7 @@ def test_missing_entry_after_a_cut_is_found_at_the_opening(data: Path, index: in
     directory = StoreDirectory.open(data, "n1")
     store = RocksStore.open(directory)
     batch = store.batch(ROUNDS + 1)
-    batch.applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
+    batch.set_applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
     batch.cut_log(GROUP, Index(10), store.log(GROUP).term(Index(10)))
     assert store.write(batch)
     keys = list(store._families[0].keys())
@@ -433,7 +433,7 @@ def test_missing_entry_is_found_at_the_opening(data: Path, index: int) -> None:
     directory = StoreDirectory.open(data, "n1")
     store = RocksStore.open(directory)
     batch = store.batch(ROUNDS + 1)
-    batch.applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
+    batch.set_applied(GROUP, Index(ROUNDS), Membership((ReplicaId(1),)))
     assert store.write(batch)
     keys = list(store._families[0].keys())
     del store._families[0][keys[index - 1]]

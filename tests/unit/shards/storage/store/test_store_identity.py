@@ -20,7 +20,7 @@ from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.messages.checksum import crc32c
 from quorate.shards.storage.store.directory import (
     FORMAT_VERSION,
-    FORMER_VERSION,
+    LEGACY_FORMAT_VERSION,
     DirectoryRefused,
     InUse,
     StoreDirectory,
@@ -183,7 +183,7 @@ def test_path_that_is_no_directory_is_refused(tmp_path: Path) -> None:
             StoreDirectory.open(path, "n1")
 
 
-@pytest.mark.parametrize("format_version", [FORMER_VERSION - 1, FORMAT_VERSION + 1])
+@pytest.mark.parametrize("format_version", [LEGACY_FORMAT_VERSION - 1, FORMAT_VERSION + 1])
 def test_another_format_is_refused(tmp_path: Path, format_version: int) -> None:
     StoreDirectory.open(tmp_path / "data", "n1").close()
     fields = read_small_file(tmp_path / "data" / "store")
@@ -196,10 +196,12 @@ def test_another_format_is_refused(tmp_path: Path, format_version: int) -> None:
 def test_a_directory_of_a_higher_level_is_refused_by_programs_that_do_not_know_it(tmp_path: Path) -> None:
     directory = StoreDirectory.open(tmp_path / "data", "n1")
     store = tmp_path / "data" / "store"
-    assert (read_small_file(store) or {})["format"] == FORMER_VERSION  # The former release opens it, too.
+    assert (read_small_file(store) or {})[
+        "format"
+    ] == LEGACY_FORMAT_VERSION  # The former release opens it, too.
     directory.raise_level(LEVEL)
     directory.raise_level(LEVEL - 1)  # A late call changes nothing.
-    directory.database_made()
+    directory.mark_database_created()
     directory.close()
     fields = read_small_file(store) or {}
     assert (fields["format"], fields["level"], fields["database"]) == (FORMAT_VERSION, LEVEL, True)

@@ -17,7 +17,7 @@ from quorate.shards.replica.interfaces.store import Batch
 from quorate.shards.storage.store.batch import LOG, STATE
 from quorate.shards.storage.store.reclaiming.reclaimer import Reclaimer
 from quorate.shards.storage.store.reclaiming.removals import ROWS_MIN, TABLE_BYTES, Removals, Span, TableFile
-from quorate.shards.storage.store.reclaiming.scan_timing import SAMPLE, ScanTiming
+from quorate.shards.storage.store.reclaiming.scan_timing import SCANS_PER_SAMPLE, ScanTiming
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.opened_store import GROUP, Opened, append, create, put
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -35,7 +35,7 @@ REMOVALS: dict[str, tuple[int, Callable[[Batch], object]]] = {
 @pytest.fixture
 def opened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Opened]:
     """A store whose tables have rows and a log entry."""
-    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_S", 0.01)
+    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_INTERVAL_S", 0.01)
     found = Opened(tmp_path / "data")
     create(found.store, GROUP)
     put(found.store, dict.fromkeys(KEYS, b"value"))
@@ -99,7 +99,7 @@ def test_scans_over_removed_rows_count_as_lost_time(opened: Opened) -> None:
     put(store, dict.fromkeys(b"z%08d" % number for number in range(20_000)))
     for reverse in (False, True):
         store._scans.lost_s = 0.0
-        for _ in range(SAMPLE):
+        for _ in range(SCANS_PER_SAMPLE):
             assert len(list(store.state(GROUP, 1).scan(KEYS[-1], None, reverse=reverse))) == 1
         assert store._scans.lost_s > 0
 
@@ -110,16 +110,16 @@ def test_few_removals_rewrite_a_table_only_after_a_while_or_for_slow_scans(
 ) -> None:
     removals = Removals(TABLES)
     removals.add_keys([b"\x05far away", *KEYS[:ROWS_MIN]])
-    assert removals.take_paid(1.0, 0.0) is None
-    assert removals.take_paid(waited_s, lost_s) == Span(b"k", b"l", float(ROWS_MIN))
-    assert removals.take_paid(waited_s, lost_s) is None
+    assert removals.take_if_worthwhile(1.0, 0.0) is None
+    assert removals.take_if_worthwhile(waited_s, lost_s) == Span(b"k", b"l", float(ROWS_MIN))
+    assert removals.take_if_worthwhile(waited_s, lost_s) is None
 
 
 def test_a_large_range_pays_for_itself_and_is_compacted_in_parts() -> None:
     removals = Removals(TABLES)
     removals.add_range(b"\x10", b"\x80")
-    removals.divide(TABLES[1:])
-    spans = sorted(iter(lambda: removals.take_paid(0.0, 0.0), None))
+    removals.update_cell_bounds(TABLES[1:])
+    spans = sorted(iter(lambda: removals.take_if_worthwhile(0.0, 0.0), None))
     assert len(spans) > 5
     assert [b"\x10", *(span.end for span in spans)] == [*(span.begin for span in spans), b"\x80"]
 
@@ -128,7 +128,7 @@ def full_reclaimer(compact: Callable[[int, Span], bool], cancel: Callable[[], No
     compactor: Any = SimpleNamespace(tables=lambda family: TABLES, compact=compact, cancel=cancel)
     space: Any = SimpleNamespace(is_low=True, free=TABLE_BYTES)
     reclaimer = Reclaimer(compactor, space, ScanTiming(), count(0.0).__next__)
-    reclaimer.removed([b"key"], [])
+    reclaimer.count_deletions([b"key"], [])
     return reclaimer
 
 
@@ -149,7 +149,7 @@ def test_slow_scans_shorten_the_rest() -> None:
     compactor: Any = SimpleNamespace(tables=lambda family: (), compact=lambda _, span: spans.append(span))
     space: Any = SimpleNamespace(is_low=False, is_wanted=False)
     reclaimer = Reclaimer(compactor, space, scans, count(0.0).__next__)
-    reclaimer.removed(list(KEYS), [])
+    reclaimer.count_deletions(list(KEYS), [])
     for _ in range(20):
         reclaimer.step()
     assert len(spans) == 1
@@ -163,7 +163,7 @@ def test_the_rows_of_an_abandoned_copy_are_compacted_once_their_space_is_wanted_
     compactor: Any = SimpleNamespace(tables=lambda family: TABLES, compact=lambda _, span: spans.append(span))
     space: Any = SimpleNamespace(is_low=False, is_wanted=False, free=9 * TABLE_BYTES, reserve=TABLE_BYTES)
     reclaimer = Reclaimer(compactor, space, ScanTiming(), count(0.0).__next__)
-    reclaimer.removed([], [(STATE, b"a", b"b")])
+    reclaimer.count_deletions([], [(STATE, b"a", b"b")])
     reclaimer.step()
     assert not spans
     space.is_wanted, space.free = True, TABLE_BYTES + 1
@@ -175,7 +175,7 @@ def test_the_rows_of_an_abandoned_copy_are_compacted_once_their_space_is_wanted_
 
 
 def test_neither_writes_nor_closing_wait_for_a_compaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_S", 0.01)
+    monkeypatch.setattr("quorate.shards.storage.store.reclaiming.reclaimer.CHECK_INTERVAL_S", 0.01)
     began, cancelled, ends = threading.Event(), threading.Event(), []
 
     def compact(family: int, span: Span) -> bool:
@@ -186,6 +186,6 @@ def test_neither_writes_nor_closing_wait_for_a_compaction(monkeypatch: pytest.Mo
     reclaimer = full_reclaimer(compact, cancelled.set)
     reclaimer.start()
     assert began.wait(GUARD_S)
-    reclaimer.removed([b"another"], [])
+    reclaimer.count_deletions([b"another"], [])
     reclaimer.close()
     assert ends == [True]

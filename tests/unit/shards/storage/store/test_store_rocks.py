@@ -41,7 +41,7 @@ def test_everything_written_is_there_after_reopening(tmp_path: Path) -> None:
     batch = opened.store.batch(2)
     batch.append(GROUP, entries(3, 1, 2, 3), Index(0))
     batch.hard_state(GROUP, HardState(Term(3), ReplicaId(2), Index(2)))
-    batch.applied(GROUP, Index(2), Membership((ReplicaId(1),)))
+    batch.set_applied(GROUP, Index(2), Membership((ReplicaId(1),)))
     batch.put_state(GROUP, 1, b"key", b"value")
     assert opened.store.write(batch)
     opened.close()
@@ -109,7 +109,7 @@ def test_rounds_must_be_written_in_order(opened: Opened) -> None:
     with pytest.raises(InvariantViolation, match="round 1 is written after 1"):
         opened.store.write(opened.store.batch(1))
     with pytest.raises(InvariantViolation, match="cannot be synced"):
-        opened.store.synced(2)
+        opened.store.on_synced(2)
 
 
 def test_entries_stop_at_the_byte_limit_after_at_least_one(opened: Opened) -> None:
@@ -294,7 +294,7 @@ def test_closing_twice_does_nothing(opened: Opened) -> None:
 
 def _applied(store: RocksStore, index: int, cut: tuple[int, int] | None = None) -> None:
     batch = store.batch(store.last_round + 1)
-    batch.applied(GROUP, Index(index), MEMBERS)
+    batch.set_applied(GROUP, Index(index), MEMBERS)
     if cut is not None:
         batch.cut_log(GROUP, Index(cut[0]), Term(cut[1]))
     assert store.write(batch)

@@ -16,7 +16,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
-from quorate.shards.storage.store.syncer import BEGIN_S, SyncThread
+from quorate.shards.storage.store.syncer import BEGIN_TIMEOUT_S, SyncThread
 from tests.helpers.waiting import GUARD_S
 
 
@@ -94,7 +94,7 @@ def test_begin_waits_for_the_requested_sync_unless_another_one_runs() -> None:
         syncer.request(number)
         syncer.begin()
         is_taken = syncer._queue.empty()
-        if time.perf_counter() - began < BEGIN_S:
+        if time.perf_counter() - began < BEGIN_TIMEOUT_S:
             assert is_taken, "the wait has ended before the thread took the request"
             in_time += 1
         disk.begun.get(timeout=GUARD_S)
@@ -164,7 +164,7 @@ async def test_written_rounds_are_synced_off_the_loop_and_answered_on_it(tmp_pat
 
     def done(number: int) -> None:
         threads.add(threading.get_ident())
-        store.synced(number)
+        store.on_synced(number)
         send.send_nowait(number)
 
     def failed(error: Exception) -> None:

@@ -25,7 +25,7 @@ def test_destroying_a_replica_leaves_only_its_tombstone(tmp_path: Path, reopens:
             put(opened.store, {b"a": b"1", b"\xff" * 30: b"2"}, group, epoch)
     batch = opened.store.batch(opened.store.last_round + 1)
     batch.use_epoch(GROUP, 4)
-    batch.applied(GROUP, Index(2), MEMBERS)
+    batch.set_applied(GROUP, Index(2), MEMBERS)
     batch.cut_log(GROUP, Index(1), Term(3))
     assert opened.store.write(batch)
     old = ReplicaIdentity(GROUP, ReplicaId(10 + GROUP))

@@ -147,7 +147,7 @@ def test_files_are_read_in_numerical_order(tmp_path: Path) -> None:
 def test_missing_rounds_between_files_are_damage_if_they_were_synced(tmp_path: Path) -> None:
     report = check_wal(files(tmp_path, {9: wal((4, 2)), 11: wal((6, 5))}))
     assert report.is_damage
-    assert report.lost == 5
+    assert report.lost_round == 5
 
 
 def test_missing_rounds_between_files_are_a_torn_tail_if_they_were_not_synced(tmp_path: Path) -> None:
