@@ -40,7 +40,7 @@ class _State(NamedTuple):
 
 class Gate:
     """A gate in ``GATE_TABLES`` tables from ``first`` on. The payloads of its timers begin with
-    ``on_timer``."""
+    ``timer``."""
 
     __slots__ = ("_states_table", "_timer_prefix", "_wait_queue")
 
