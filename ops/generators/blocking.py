@@ -135,7 +135,8 @@ class Writer:
         elif class_model.name == "Counter":
             bases.append(self._use_handwritten("CounterOf"))
         parts = [
-            f"class {class_model.name}({', '.join(bases)}):\n{_translate_docstring(class_model.doc, 4, class_model.module)}"
+            f"class {class_model.name}({', '.join(bases)}):\n"
+            f"{_translate_docstring(class_model.doc, 4, class_model.module)}"
         ]
         for member in _members(class_model):
             try:
@@ -182,7 +183,9 @@ class Writer:
             raise Unsupported("the attribute needs an annotation")
         name = member.name
         body = (
-            f'self._part("{name}")' if self._has_blocking_class(returns, module) else f"self._resolve().{name}"
+            f'self._part("{name}")'
+            if self._has_blocking_class(returns, module)
+            else f"self._resolve().{name}"
         )
         head = f"\n    @property\n    def {name}(self) -> {self._translate_type(returns, module)}:\n"
         return f"{head}{_translate_docstring(member.doc, 8, module)}        return {body}\n"
@@ -268,9 +271,8 @@ class Writer:
         element = next(filter(None, (_element(option, "Iterable") for option in options)), None)
         if element is None:
             return parameter.name
-        return (
-            f"self.{'_unwrap_all' if self._has_blocking_class(element, module) else '_copy_iterable'}({parameter.name})"
-        )
+        converter_name = "_unwrap_all" if self._has_blocking_class(element, module) else "_copy_iterable"
+        return f"self.{converter_name}({parameter.name})"
 
     def _format_parameter(self, module: Module, parameter: Parameter) -> str:
         declaration = (

@@ -243,7 +243,8 @@ class _Writer:
         kind, is_held, cases = self._go_type_name(message.name), message.role == "held", []
         for field in message.fields:
             public = _exported_name(field.name)
-            line = f"{self._getter(field)}(f, &it.{field.name if is_held and field.name in _LEASE_FIELDS else public})"
+            target_field = field.name if is_held and field.name in _LEASE_FIELDS else public
+            line = f"{self._getter(field)}(f, &it.{target_field})"
             if is_held and field.type == "value":
                 line = f"getBytes(f, &it.raw{public})"
             elif message.role == "event" and field.label == "optional":
@@ -364,7 +365,8 @@ class _Writer:
         if comparison := rules.find_comparison(self._schema, service, method):
             reader = f"&method{service.name}_{to_pascal_case(comparison.reader.name)}"
             parts.append(
-                f"compares: &comparison{{{reader}, {comparison.within}, {comparison.key}, {comparison.value}}}"
+                f"compares: &comparison{{{reader}, {comparison.within}, "
+                f"{comparison.key}, {comparison.value}}}"
             )
         return f"var method{service.name}_{to_pascal_case(method.name)} = method{{{', '.join(parts)}}}\n"
 
@@ -381,7 +383,8 @@ class _Writer:
                 returns, run, step = f"({kind}, bool, error)", "find", "OptionalStep"
         options = "options" if _optional_fields(fields) else "nil"
         build = [
-            f"s := newStep(&h.handle, &method{service.name}_{to_pascal_case(method.name)}, {options}, {getter})",
+            f"s := newStep(&h.handle, &method{service.name}_{to_pascal_case(method.name)}, "
+            f"{options}, {getter})",
             *(
                 self._put_statement("&s.writer", one, _local_name(one.name))
                 for one in fields

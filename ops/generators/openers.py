@@ -90,8 +90,8 @@ def _check_names(type_info: PrimitiveType, expression: ast.expr | None) -> None:
 def openers_module() -> str:
     """Returns the source of the module that has the opener methods of all registered types."""
     imports = sorted(
-        f"    {import_line(type_info.module, [type_info.handle, *(set(_type_variables(type_info)) - {'V'})])}\n"
-        for type_info in TYPES
+        f"    {import_line(info.module, [info.handle, *(set(_type_variables(info)) - {'V'})])}\n"
+        for info in TYPES
     )
     return OPENERS_HEAD.format(imports="".join(imports)) + "".join(
         opener_source(type_info) for type_info in TYPES

@@ -126,7 +126,9 @@ def environment_section() -> Iterator[str]:
             tokens.TOKEN: "The user's token",
             tokens.TOKEN_FILE: "The file with the user's token",
             tokens.PLAINTEXT: "`1` permits sending a token to another host without TLS",
-            checks.REFINEMENTS_VARIABLE: "`off` turns off the Python client's [refinements](compatibility.md#refinements)",
+            checks.REFINEMENTS_VARIABLE: (
+                "`off` turns off the Python client's [refinements](compatibility.md#refinements)"
+            ),
         },
         "Read by commands only": {
             contexts.VARIABLE: f"The name of the context to use, unless `{addresses.URL_ENV_VAR}` is set",

@@ -167,7 +167,8 @@ def _format_service(service: Service) -> str:
         takes, returns = ("stream " * is_stream for is_stream in get_streaming_flags(method.kind))
         methods.append(
             format_comment(f"{method.doc}\n\n{_METHOD_KIND_DOCS.get(method.kind, '')}", "  // ")
-            + f"  rpc {to_pascal_case(method.name)}({takes}{method.request}) returns ({returns}{method.response});\n"
+            + f"  rpc {to_pascal_case(method.name)}({takes}{method.request}) "
+            f"returns ({returns}{method.response});\n"
         )
     return (
         format_comment(service.doc, "// ")

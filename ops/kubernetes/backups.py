@@ -138,7 +138,10 @@ async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
     for job in sorted(jobs, key=lambda job: job["metadata"]["creationTimestamp"], reverse=True):
         failed_condition = _true_conditions(job).get("Failed")
         if failed_condition and job["metadata"]["creationTimestamp"] >= since:
-            return f"the job {job['metadata']['name']} failed ({failed_condition.get('reason', 'no reason given')})"
+            return (
+                f"the job {job['metadata']['name']} failed "
+                f"({failed_condition.get('reason', 'no reason given')})"
+            )
     return ""
 
 

@@ -159,8 +159,8 @@ class ClusterReconciler:
         if requested_backup in ("", initial_backup):
             return []
         message = (
-            f"{requested_backup} was not restored, since the claims data-{metadata['name']}-N already had data: "
-            "restore into a Cluster of another name, or remove `restore` to keep this data"
+            f"{requested_backup} was not restored, since the claims data-{metadata['name']}-N "
+            "already had data: restore into a Cluster of another name, or remove `restore` to keep this data"
         )
         return [Condition("Restored", False, "ExistingVolumes", message)]
 

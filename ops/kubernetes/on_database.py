@@ -58,7 +58,10 @@ async def find_orphaned_data(api: Api, cluster: Object, stateful_set: Object | N
         return f"{on_volumes}: undo the change, or {_MOVE_DATA_ADVICE}"
     claim = f"data-{name}-0"
     if await api.find(path_of("v1", "persistentvolumeclaims", namespace, claim)) is not None:
-        return f"{on_volumes}: {_MOVE_DATA_ADVICE}; to keep the name, then delete the claim {claim} and its siblings"
+        return (
+            f"{on_volumes}: {_MOVE_DATA_ADVICE}; to keep the name, "
+            f"then delete the claim {claim} and its siblings"
+        )
     return ""
 
 

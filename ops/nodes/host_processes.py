@@ -273,8 +273,8 @@ class Plan:
                         await listener.aclose()
                 except OSError as error:
                     raise Failure(
-                        f"process {number} cannot listen at {address}: {format_os_error(error)}; choose another "
-                        f"port with --{flag}"
+                        f"process {number} cannot listen at {address}: {format_os_error(error)}; "
+                        f"choose another port with --{flag}"
                     ) from None
 
 

@@ -162,8 +162,8 @@ def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, forc
     now, ca_expiry = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
     if ca_expiry <= now:
         raise Failure(
-            f"the CA in {directory} has expired on {ca_expiry:%Y-%m-%d}, so no node or client would accept the "
-            "certificate; create another one: quorate cert ca --dir NEW"
+            f"the CA in {directory} has expired on {ca_expiry:%Y-%m-%d}, so no node "
+            "or client would accept the certificate; create another one: quorate cert ca --dir NEW"
         )
     end = min(now + timedelta(days=days), ca_expiry)
     if end < now + timedelta(days=days - 1):

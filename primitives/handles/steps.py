@@ -123,7 +123,8 @@ def to_step(candidate: Step[Any] | tuple[Any, ...]) -> Step[Any]:
         return candidate
     if not isinstance(candidate, tuple) or not candidate:
         raise TypeError(
-            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {candidate!r}: {_suggest_fix(candidate)}"
+            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {candidate!r}: "
+            f"{_suggest_fix(candidate)}"
         )
     return step(*candidate)
 

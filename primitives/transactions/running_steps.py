@@ -426,8 +426,9 @@ def build_running_steps(
             )
         if not across_groups and _colocation_key(running.ref) != _colocation_key(steps[0].ref):
             raise running.refusal_error(
-                f"it is not co-located with {format_name(steps[0].ref.name)}: open both by "
-                f"client.together(key) or with --together KEY, with the same key and namespace. {_ACROSS_GROUPS_HINT}"
+                f"it is not co-located with {format_name(steps[0].ref.name)}: "
+                "open both by client.together(key) or with --together KEY, with the same key and namespace. "
+                f"{_ACROSS_GROUPS_HINT}"
             )
     return steps
 

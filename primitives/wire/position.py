@@ -102,9 +102,9 @@ class Position:
             own_id, expected_id = self.cluster.hex(), cluster.hex()
             if is_successor(cluster, self.cluster):
                 raise BadPosition(
-                    "the position is from before this cluster was restored from a backup, or recovered, and"
-                    f" may include what was lost then ({own_id}, now {expected_id}): read everything anew, and start"
-                    " without a position"
+                    "the position is from before this cluster was restored from a backup,"
+                    f" or recovered, and may include what was lost then ({own_id}, now {expected_id}):"
+                    " read everything anew, and start without a position"
                 )
             raise BadPosition(
                 f"the position belongs to another cluster ({own_id}, not {expected_id}): connect to that one,"

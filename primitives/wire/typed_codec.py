@@ -577,7 +577,10 @@ def _describe_difference(value: Any, decoded: Any, path: Path) -> str:
         return ""
     if has_same_type:
         return f"{describe_path(path)} would be read as another value"
-    return f"{describe_path(path)} is of type {type(value).__name__}, and would be read as {type(decoded).__name__}"
+    return (
+        f"{describe_path(path)} is of type {type(value).__name__}, "
+        f"and would be read as {type(decoded).__name__}"
+    )
 
 
 def _get_parts(value: Any) -> Mapping[Any, Any] | None:

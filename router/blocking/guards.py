@@ -39,8 +39,9 @@ def _get_package_name(implementation: object) -> str:
 
 def _monkey_patch_error(name: str, implementation: object) -> RuntimeError:
     return RuntimeError(
-        f"{_get_package_name(implementation)} has replaced Python's {name}, which the blocking client needs: use workers with"
-        " real threads and without monkey patching, such as those of gunicorn --worker-class gthread"
+        f"{_get_package_name(implementation)} has replaced Python's {name}, which the blocking client needs:"
+        " use workers with real threads and without monkey patching,"
+        " such as those of gunicorn --worker-class gthread"
     )
 
 

@@ -202,7 +202,10 @@ class StandbyPorts(SystemNetwork):
         elif (hosts is None) != (self._config.tls is None):
             reason = "only one of the two uses TLS"
         elif extra_flags := set(active_ports.allows) - set(Ports.decode(roles.settings.ports).allows):
-            reason = f"it has {' and '.join(sorted(extra_flags))}, and so would let in clients that this one refuses"
+            reason = (
+                f"it has {' and '.join(sorted(extra_flags))}, and so would let in clients "
+                "that this one refuses"
+            )
         elif hosts is not None and not is_host_covered(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:

@@ -52,9 +52,9 @@ class RollbackDetector:
                     return _STARTING
             elif self._initial_revisions.get(group, revision) < revision:
                 text = (
-                    f"has seen revision {revision} of group {group}, but the database had only "
-                    f"{self._initial_revisions[group]}: it has lost writes, and may hand out old fencing tokens; stop "
-                    f"all processes, and run {RECOVER_COMMAND}"
+                    f"has seen revision {revision} of group {group}, "
+                    f"but the database had only {self._initial_revisions[group]}: it has lost writes, "
+                    f"and may hand out old fencing tokens; stop all processes, and run {RECOVER_COMMAND}"
                 )
                 self._on_rollback(f"the client {hello.name!r} {text}")
                 return f"this client {text}"

@@ -177,7 +177,8 @@ async def _run_load(url: str, shape: Shape, windows: LatencyWindows) -> float:
             await trio.sleep(PROGRESS_SECONDS)
             writes_per_second = [len(latencies) for latencies in windows.latencies if latencies]
             say(
-                f"compaction: {len(writes_per_second)} of {len(windows.latencies)} s, {sum(writes_per_second):,} writes"
+                f"compaction: {len(writes_per_second)} of {len(windows.latencies)} s, "
+                f"{sum(writes_per_second):,} writes"
             )
 
     tune_process()

@@ -87,7 +87,8 @@ def measure(options: Options) -> Iterator[Written]:
             compacted_bytes=sum(job.written_bytes for job in jobs_during_load if job.kind == "compaction"),
         )
         say(
-            f"bytes: {result.puts:,} puts, write-ahead log {result.amplification(result.wal_bytes):.2f} × the value"
+            f"bytes: {result.puts:,} puts, "
+            f"write-ahead log {result.amplification(result.wal_bytes):.2f} × the value"
         )
         yield result
 

@@ -248,7 +248,9 @@ def _describe_differences(old: Run, new: Run) -> Iterable[str]:
     for subject in new.subjects:
         old_value = versions.get(subject.name, subject.version)
         if old_value != subject.version:
-            yield f"{subject.name}: version {old_value or 'unknown'} before, {subject.version or 'unknown'} now"
+            yield (
+                f"{subject.name}: version {old_value or 'unknown'} before, {subject.version or 'unknown'} now"
+            )
     for side, run in (("old", old), ("new", new)):
         yield from (f"{side}: {problem}" for problem in _describe_problems(run))
 

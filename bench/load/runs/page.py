@@ -166,7 +166,8 @@ def _render_workload(merged: MergedRuns, workload: str, workload_panels: Iterato
     return (
         f'<section id="{escape(workload)}"><h2>{escape(workload)}</h2>'
         f"<p>{escape(description)}All loads: {escape(describe_shared(merged.shapes(workload)))}.</p>"
-        f'<div class="legend">{legend}</div>{render_plots(workload_panels)}{_render_details(merged, workload)}</section>'
+        f'<div class="legend">{legend}</div>{render_plots(workload_panels)}'
+        f"{_render_details(merged, workload)}</section>"
     )
 
 

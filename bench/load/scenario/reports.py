@@ -146,5 +146,6 @@ def _render_section(section: Section) -> str:
     notes = "".join(f"<p>{escape(note)}</p>" for note in section.notes)
     return (
         f'<section id="{escape(section.name)}"><h2>{escape(section.title)}</h2><p>{escape(section.about)}</p>'
-        f'<div class="legend">{legend}</div>{render_plots(section.panels)}{render_table(head, rows)}{notes}</section>'
+        f'<div class="legend">{legend}</div>{render_plots(section.panels)}'
+        f"{render_table(head, rows)}{notes}</section>"
     )

@@ -61,7 +61,10 @@ class Books:
         for account, value in self.values.items():
             expected_balance = sum(changes.get(account, 0) for changes in self.receipts.values())
             if value // VERSIONS != expected_balance:
-                yield f"a transfer took effect in part: {account} has {value // VERSIONS}, its receipts {expected_balance}"
+                yield (
+                    f"a transfer took effect in part: {account} has {value // VERSIONS}, "
+                    f"its receipts {expected_balance}"
+                )
 
 
 def find_violations(calls: Sequence[Booking], books: Books) -> Iterator[str]:
@@ -102,7 +105,10 @@ def _find_order_violations(effective_calls: Sequence[Booking], books: Books) -> 
             before = [(version - 1, balance - call.changes[account])] if account in call.changes else []
             for known_version, known_balance in ((version, balance), *before):
                 if (other := balances.setdefault((account, known_version), known_balance)) != known_balance:
-                    yield f"version {known_version} of {account} has the balances {other} and {known_balance}: {call}"
+                    yield (
+                        f"version {known_version} of {account} has the balances {other} and {known_balance}: "
+                        f"{call}"
+                    )
     versions_by_amount: dict[int, dict[str, int]] = {}
     for (account, version), balance in balances.items():
         if change := balance - balances.get((account, version - 1), balance):

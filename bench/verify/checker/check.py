@@ -160,7 +160,10 @@ def _judge_part(part: Part, deadline: float, memory_mb: float) -> Judgement:
     )
     if blocked is None:
         return judgement
-    reason = f"{blocked!r} fits nowhere: {_describe_position(order)}, the {part.kind} is {part.model.show(result.state)}"
+    reason = (
+        f"{blocked!r} fits nowhere: {_describe_position(order)}, "
+        f"the {part.kind} is {part.model.show(result.state)}"
+    )
     return replace(
         judgement,
         outcome=VIOLATION,

@@ -169,7 +169,8 @@ class KvWorkload(Workload):
         for revision, seen in self._seen.items():
             if oldest <= revision <= last and states.entries_at(revision) != seen:
                 raise HistoryViolation(
-                    f"{self.name}: revision {revision} was shown as {seen}, but is {states.entries_at(revision)}"
+                    f"{self.name}: revision {revision} was shown as {seen}, "
+                    f"but is {states.entries_at(revision)}"
                 )
         for args, result in self._answered:
             if result.revision > oldest:

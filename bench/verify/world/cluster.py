@@ -323,8 +323,8 @@ class Cluster(Hosts[bytes, SimNode]):
         if misplaced_slots:
             slot = misplaced_slots[0]
             raise InvariantViolation(
-                f"{len(misplaced_slots)} slots are not where the shard map says: slot {slot} is served by group"
-                f" {owners.get(slot)}, not by {state.shard_map.owners[slot]}"
+                f"{len(misplaced_slots)} slots are not where the shard map says:"
+                f" slot {slot} is served by group {owners.get(slot)}, not by {state.shard_map.owners[slot]}"
             )
 
     def report(self) -> str:

@@ -251,8 +251,8 @@ class GroupChecks:
         if self._is_merged():
             return
         self.fail(
-            f"entry {entry!r} is called committed, {len(holders)} disks keep it: of replicas {sorted(holders)},"
-            f" the membership is {self.memberships[-1][1]}"
+            f"entry {entry!r} is called committed, {len(holders)} disks keep it:"
+            f" of replicas {sorted(holders)}, the membership is {self.memberships[-1][1]}"
         )
 
     def _is_merged(self) -> bool:

@@ -327,8 +327,8 @@ def waiting_line(row: Contention) -> str:
     key = "" if row["key"] is None else f", key {_shorten(row['key'])}"
     name = _shorten(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
     return (
-        f"{row['type']} {name}{key}: held by {_format_sessions(row['holders'])}; {len(row['waiting'])} waiting: "
-        f"{_format_sessions(row['waiting'])}"
+        f"{row['type']} {name}{key}: held by {_format_sessions(row['holders'])}; "
+        f"{len(row['waiting'])} waiting: {_format_sessions(row['waiting'])}"
     )
 
 
@@ -339,6 +339,6 @@ def _shorten(name: str) -> str:
 def slow_line(row: Row) -> str:
     calls = f" ({row['calls']} calls)" if row["calls"] > 1 else ""
     return (
-        f"{_format_time(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, mostly in "
-        f"{row['where']}; group {row['group']}, led by {row['node']}"
+        f"{_format_time(row['at'])} {row['operation']}{calls} took {milliseconds(row['total_ms'])}, "
+        f"mostly in {row['where']}; group {row['group']}, led by {row['node']}"
     )

@@ -54,9 +54,9 @@ async def timing(
         raise Failure(_OLD_LEADER_MESSAGE)
     if election is not None and timeouts["session_timeout_min_s"] * 1000 > SESSION_TIMEOUT_MS_MIN:
         notice(
-            "running programs keep their session timeouts: restart those with less than "
-            f"{show_seconds(timeouts['session_timeout_min_s'])} (the default is 10s), or a silent node can cost "
-            "them their locks"
+            "running programs keep their session timeouts: restart those "
+            f"with less than {show_seconds(timeouts['session_timeout_min_s'])} (the default is 10s), "
+            "or a silent node can cost them their locks"
         )
     text = ", ".join(f"{words} {show_seconds(timeouts[name])}" for name, words in _TIMING_FIELDS)
     return await write_result(

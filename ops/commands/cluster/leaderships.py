@@ -93,8 +93,8 @@ async def wait_until_drained(client: Client, host: str) -> list[int]:
                     )
                 elif sequenced_groups:
                     progress.show_status(
-                        f"{host} may still be the sequencer of group {sequenced_groups[0]}; see `quorate status` if "
-                        "that lasts"
+                        f"{host} may still be the sequencer of group {sequenced_groups[0]}; "
+                        "see `quorate status` if that lasts"
                     )
                 else:
                     return led_groups

@@ -91,7 +91,10 @@ async def save(
         "bytes": backup.size,
         "written": backup.written,
     }
-    summary_line = f"{backup.path}: {backup.groups} groups, {_format_size(backup.size)}; wrote {_format_size(backup.written)}"
+    summary_line = (
+        f"{backup.path}: {backup.groups} groups, {_format_size(backup.size)}; "
+        f"wrote {_format_size(backup.written)}"
+    )
     return await write_result(common.write, Answer(record, summary_line))
 
 
@@ -196,14 +199,14 @@ def restore(
         raise Failure(f"{error}; nothing was restored") from None
     flags += format_etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))
     notice(
-        f"restored {_format_summary(summary)}; {restored.sessions} sessions ended; start {what_to_start} with `quorate serve "
-        f"{flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
+        f"restored {_format_summary(summary)}; {restored.sessions} sessions ended; start {what_to_start} "
+        f"with `quorate serve {flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
     if restored.etcd:
         notice(
-            "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; with longer ones, leader "
-            f"keys belong again to their holders of {format_utc(summary.time)}: delete such keys before their "
-            "clients connect"
+            "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; "
+            f"with longer ones, leader keys belong again to their holders of {format_utc(summary.time)}: "
+            "delete such keys before their clients connect"
         )
     if restored.tokens:
         notice(
@@ -228,6 +231,6 @@ def _summary_row(summary: Summary) -> Row:
 
 def _format_summary(summary: Summary) -> str:
     return (
-        f"{summary.path}: cluster {summary.cluster}, saved {format_utc(summary.time)}, {summary.groups} groups, "
-        f"{summary.entries} entries, {_format_size(summary.size)}"
+        f"{summary.path}: cluster {summary.cluster}, saved {format_utc(summary.time)}, "
+        f"{summary.groups} groups, {summary.entries} entries, {_format_size(summary.size)}"
     )

@@ -69,8 +69,8 @@ class CachedMap(Mapping[Any, V]):
             raise PermissionDenied(denial)
         if self._process.is_inherited:
             raise RuntimeError(
-                f"these entries follow the map only in process {self._process.creator_pid}, from which this one"
-                " was forked: call cached() here"
+                f"these entries follow the map only in process {self._process.creator_pid},"
+                " from which this one was forked: call cached() here"
             )
         if (events := self._events) is not None:
             try:

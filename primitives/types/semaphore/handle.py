@@ -174,8 +174,8 @@ class Semaphore(Handle, Acquirer[Permit]):
             current_permits = _decode_counts(answer).limit
             if current_permits != self._initial_permits:
                 raise ConfigMismatch(
-                    f"{self.name!r} exists with permits={current_permits}, not permits={self._initial_permits}; "
-                    "leave permits out to use it as it is, "
+                    f"{self.name!r} exists with permits={current_permits}, "
+                    f"not permits={self._initial_permits}; leave permits out to use it as it is, "
                     f"or change it with configure(permits={self._initial_permits})"
                 ) from None
             self._ref = unchecked_ref

@@ -349,8 +349,8 @@ class AccessControl:
         if guard.is_unrestricted or cluster_wide_right(guard.grants) >= needed_right:
             return None
         return (
-            f"{operation} needs the right {RIGHT_NAMES[needed_right]} for everything, which {guard.caller.user} lacks"
-            f"{REMEDY}"
+            f"{operation} needs the right {RIGHT_NAMES[needed_right]} for everything, "
+            f"which {guard.caller.user} lacks{REMEDY}"
         )
 
     def admit_keepalive(self, guard: Guard, group: int, session_id: bytes) -> bool:

@@ -111,7 +111,8 @@ def find_slow(hosts: Mapping[NodeId, str], reports: Mapping[NodeId, Sequence[Per
         sync_limit_ms = max(SYNC_MS_MIN, SLOWDOWN_FACTOR * baseline.sync_ms)
         if sum(_is_starved(period, baseline) for period in reports[node]) >= SLOW_PERIODS_MIN:
             causes[node] = (
-                f"it waits for a CPU {median.waiting // 10} % of the time, other nodes {baseline.waiting // 10} %"
+                f"it waits for a CPU {median.waiting // 10} % of the time, "
+                f"other nodes {baseline.waiting // 10} %"
             )
         elif sum(period.sync_ms >= sync_limit_ms for period in reports[node]) >= SLOW_PERIODS_MIN:
             causes[node] = f"its disk takes {median.sync_ms} ms for a sync, other disks {baseline.sync_ms} ms"

@@ -76,7 +76,8 @@ def find_settings_problems(settings: Settings, member_noun: str) -> list[Reason]
             Reason(
                 "info",
                 f"All {member_noun} run the new release, but the cluster does not use its features yet.",
-                f"`quorate cluster upgrade` switches them on. After that, {member_noun} cannot be downgraded.",
+                "`quorate cluster upgrade` switches them on. "
+                f"After that, {member_noun} cannot be downgraded.",
             )
         )
     backup = settings.get("backup")

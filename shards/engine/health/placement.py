@@ -39,7 +39,8 @@ def find_hosts_without_zone(nodes: Sequence[ClusterMember]) -> list[Reason]:
     return [
         Reason(
             "info",
-            f"{join_names(without_zone)} {'has' if len(without_zone) == 1 else 'have'} no zone, but other nodes do.",
+            f"{join_names(without_zone)} {'has' if len(without_zone) == 1 else 'have'} no zone, "
+            "but other nodes do.",
             f"Groups may not survive the loss of a zone. Restart each with `--label {ZONE}=NAME`.",
             "nodes",
         )

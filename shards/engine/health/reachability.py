@@ -118,10 +118,11 @@ def find_unresponsive_nodes(
         )
         # If a group has no majority, do not advise a replacement: a new node could not get that group's data.
         advice = (
-            f"Start {pronoun} with {possessive} old data, or repair the network. Only if that data is lost for good, see "
-            "`quorate recover --help`."
+            f"Start {pronoun} with {possessive} old data, or repair the network. "
+            "Only if that data is lost for good, see `quorate recover --help`."
             if copies.is_stuck
-            else f"{effect} Restart {pronoun}. If {possessive} data is lost for good, or is an older copy: {commands}."
+            else f"{effect} Restart {pronoun}. If {possessive} data is lost for good, "
+            f"or is an older copy: {commands}."
         )
         if all(_TLS_ERROR.search(why_unreachable.get(name, "")) for name in display_names):
             advice = f"{_FIX_TLS}." if copies.is_stuck else f"{effect} {_FIX_TLS}."

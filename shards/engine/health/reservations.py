@@ -50,8 +50,8 @@ def build_reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardM
     for decider in sorted(stuck)[:WARNINGS_MAX]:
         nodes = sorted(shard_map.nodes[node].name for _, node in shard_map.groups[decider].replicas)
         warnings.append(
-            f"a transaction's reservation blocks data in {format_groups(sorted(stuck[decider])).lower()}, and "
-            f"waits for group {decider} on {join_names(nodes)}; check that those nodes are up and connected, "
-            "and see docs/runbook.md#quoratereservationstuck"
+            f"a transaction's reservation blocks data in {format_groups(sorted(stuck[decider])).lower()}, "
+            f"and waits for group {decider} on {join_names(nodes)}; "
+            "check that those nodes are up and connected, and see docs/runbook.md#quoratereservationstuck"
         )
     return warnings

@@ -164,7 +164,8 @@ class Session:
         try:
             session_id = b"" if self.moving is None else self.moving.session_id
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
-                self.client.driver.core.mark_as_successor()  # Programs replace a lost session without saying so.
+                # Programs replace a lost session without saying so.
+                self.client.driver.core.mark_as_successor()
                 on_started()
                 try:
                     with self._lifetime:

@@ -198,7 +198,8 @@ def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     for address, alarms in node.etcd_alarms.items():
         if alarm_names := " and ".join(alarms()):
             warnings.append(
-                f"the alarm {alarm_names} blocks writes at its etcd API {address}; `etcdctl alarm disarm` ends it"
+                f"the alarm {alarm_names} blocks writes at its etcd API {address}; "
+                "`etcdctl alarm disarm` ends it"
             )
     if node.engine.shard_map is not None:
         warnings += build_reservation_warnings(node.engine.groups.values(), node.engine.shard_map)

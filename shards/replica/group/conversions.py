@@ -53,9 +53,9 @@ class Conversions:
             return
         if slow_location := applier.rehearse(request, Op.UPGRADE, [name, version]):
             text = (
-                f"the conversion to version {version} takes too much CPU time in {slow_location}, so the state "
-                f"machine keeps version {running_version}: give a new version its own from_{running_version}, which does the "
-                "work in parts with self.after"
+                f"the conversion to version {version} takes too much CPU time in {slow_location}, "
+                f"so the state machine keeps version {running_version}: give a new version its own "
+                f"from_{running_version}, which does the work in parts with self.after"
             )
             raise Refused(Code.MACHINE_FAILED, text)
         self._passed.add((request.primitive, version))

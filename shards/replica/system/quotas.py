@@ -279,7 +279,8 @@ def find_quota_error(
         state = f"it has {amount}" if amount else "it has no room"
         return Refused(
             Code.QUOTA,
-            f"the namespace {namespace!r} has reached its quota of {limit} {kind.replace('_', ' ')}: {state}"
-            f"; {REMEDIES[kind]}, or raise the quota with `quorate quota set {argument} {quota_flag(kind)} N`",
+            f"the namespace {namespace!r} has reached its quota of {limit} {kind.replace('_', ' ')}: "
+            f"{state}; {REMEDIES[kind]}, or raise the quota "
+            f"with `quorate quota set {argument} {quota_flag(kind)} N`",
         )
     return None

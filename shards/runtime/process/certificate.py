@@ -134,7 +134,10 @@ def revocation_warning(files: Tls) -> str | None:
         client.advance(server.advance(client.advance(b"")))
     if not client.is_revoked:
         return None
-    return f"{_certificate_path(files)} is revoked, so nodes and clients refuse it; create one with `quorate cert node`"
+    return (
+        f"{_certificate_path(files)} is revoked, so nodes and clients refuse it; "
+        "create one with `quorate cert node`"
+    )
 
 
 def missing_hosts_warning(files: Tls, hosts: Iterable[str]) -> str | None:

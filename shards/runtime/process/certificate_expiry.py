@@ -65,12 +65,12 @@ def _format_warning(expiry: CertificateExpiry, now: datetime) -> str:
     subject = f"the CA {expiry.name!r} in {expiry.file}"
     if has_expired:
         return (
-            f"{subject} has expired at {expiry_text}, so all certificates that it has signed are refused; change the CA, "
-            "or remove it from the file if another one has taken its place"
+            f"{subject} has expired at {expiry_text}, so all certificates that it has signed are refused; "
+            "change the CA, or remove it from the file if another one has taken its place"
         )
     return (
-        f"{subject} is valid until {expiry_text}, and then all certificates that it has signed are refused; change the "
-        "CA before, or remove it from the file if another one has taken its place"
+        f"{subject} is valid until {expiry_text}, and then all certificates that it has signed are refused; "
+        "change the CA before, or remove it from the file if another one has taken its place"
     )
 
 

@@ -167,10 +167,10 @@ def find_takeover_obstacle(state: JournalState, is_lossless: bool) -> str:
         )
     if state.head.timeline != state.timeline and not is_lossless:
         return (
-            f"the database went from timeline {state.head.timeline} to {state.timeline}, by a failover or a "
-            "restore, and only the process that was active knows whether writes are missing; if that process "
-            f"is gone, {RECOVER_ADVICE}; only if it was a failover to a synchronous replica, and no restore, use "
-            "--database-failover lossless"
+            f"the database went from timeline {state.head.timeline} to {state.timeline}, by a failover "
+            "or a restore, and only the process that was active knows whether writes are missing; "
+            f"if that process is gone, {RECOVER_ADVICE}; only if it was a failover to a synchronous replica, "
+            "and no restore, use --database-failover lossless"
         )
     return describe_lost_records(state)
 

@@ -157,8 +157,9 @@ class PostgresJournal:
                 )
             for [name] in self._query_schema(_FIND_CASE_VARIANT_SQL):
                 raise Incompatible(
-                    f"{self._location} has no journal, but {name.decode()} has one, and --database-schema "
-                    f'counts in lower case: run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted_schema}'
+                    f"{self._location} has no journal, but {name.decode()} has one, "
+                    "and --database-schema counts in lower case: "
+                    f'run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted_schema}'
                 )
             raise NoJournal(f"{self._location} has no journal")
         if missing_grants := self._query_schema(_MISSING_GRANTS_SQL):
@@ -167,8 +168,8 @@ class PostgresJournal:
         format_number = self._read_format()
         if format_number not in _CALLS:
             raise Incompatible(
-                f"{self._location} has format {format_number}, but this release reads formats up to {FORMAT}: use the "
-                "release of Quorate that wrote it, or a later one"
+                f"{self._location} has format {format_number}, but this release reads formats "
+                f"up to {FORMAT}: use the release of Quorate that wrote it, or a later one"
             )
         return self._check_format_1() if format_number == 1 else format_number
 
@@ -240,7 +241,8 @@ class PostgresJournal:
             )
         except Refused as error:
             raise Refused(
-                f"{error}; to create {self._location}, the role must own the schema, or be allowed to create it"
+                f"{error}; to create {self._location}, the role must own the schema, "
+                "or be allowed to create it"
             ) from None
         except JournalError:
             if self._query_schema(_FIND_SCHEMA_SQL)[0][1] != _SQL_TRUE:

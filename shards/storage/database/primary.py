@@ -290,8 +290,8 @@ def _dial(address: Parameters, min_timeline: int, excluded_start: bytes) -> Prim
         timeline, info = int(timeline_hex, 16), connection.info
         if timeline < min_timeline:
             raise JournalError(
-                f"it is on timeline {timeline}, not {min_timeline}, and so may be a previous primary; if it was "
-                f"restored or upgraded, run {RECOVER_COMMAND} once, and then restart this process"
+                f"it is on timeline {timeline}, not {min_timeline}, and so may be a previous primary; "
+                f"if it was restored or upgraded, run {RECOVER_COMMAND} once, and then restart this process"
             )
         place = format_location({"host": info.host, "port": str(info.port), "dbname": info.dbname})
         return Primary(connection, place, timeline, start_time)

@@ -105,13 +105,13 @@ class JournalChecks:
         record, acknowledged = commit.record, self.acknowledged
         if commit.lacked is not None:
             raise InvariantViolation(
-                f"{process_name} serves from record {record.seq} of a journal that lacks the acknowledged record "
-                f"{commit.lacked.seq}"
+                f"{process_name} serves from record {record.seq} of a journal "
+                f"that lacks the acknowledged record {commit.lacked.seq}"
             )
         if acknowledged is not None and self.history_of(acknowledged, record) is None:
             raise InvariantViolation(
-                f"{process_name} serves from record {record.seq}, but record {acknowledged.seq} of another history was "
-                "acknowledged"
+                f"{process_name} serves from record {record.seq}, "
+                f"but record {acknowledged.seq} of another history was acknowledged"
             )
         if acknowledged is None or record.seq > acknowledged.seq:
             self.acknowledged = record
@@ -254,6 +254,6 @@ def _compare(what: str, cache: Cache, image: Image) -> None:
         if actual != expected:
             key = min(key for key in actual.keys() | expected.keys() if actual.get(key) != expected.get(key))
             raise InvariantViolation(
-                f"{what} differs from the writer's store: {name} {key.hex()} is {actual.get(key)!r:.200}, not "
-                f"{expected.get(key)!r:.200}"
+                f"{what} differs from the writer's store: {name} {key.hex()} is {actual.get(key)!r:.200}, "
+                f"not {expected.get(key)!r:.200}"
             )

@@ -178,7 +178,8 @@ class SimProcess:
             first_ms, last_ms = self._failing_ms
             if last_ms - first_ms >= self.roles.settings.takeover_ms:
                 raise InvariantViolation(
-                    f"{self._trace_name} keeps its clients after the database has failed for {last_ms - first_ms} ms"
+                    f"{self._trace_name} keeps its clients after the database has failed "
+                    f"for {last_ms - first_ms} ms"
                 )
 
     def on_statement_ended(self, error: JournalError | None) -> None:

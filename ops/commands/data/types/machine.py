@@ -103,7 +103,10 @@ async def upgrade(
                     if await machine.exists():
                         rows.append({"name": machine_name, "version": await machine.upgrade()})
             except trio.TooSlowError:
-                text = f"{format_name(machine_name)} gave no answer within {common.limit_s:g} s: repeat the command"
+                text = (
+                    f"{format_name(machine_name)} gave no answer within {common.limit_s:g} s: "
+                    "repeat the command"
+                )
                 raise Failure(text, UNKNOWN) from None
             except QuorateError as error:
                 if not all or isinstance(error, UpgradeNeeded):

@@ -109,8 +109,8 @@ class ConnectionState:
         """Raises BrokerUnavailable in a forked process, where the connection can only publish."""
         if self.is_forked:
             raise BrokerUnavailable(
-                f"this connection belongs to process {self._process.creator_pid}, from which this one was forked;"
-                " open another one to receive messages here"
+                f"this connection belongs to process {self._process.creator_pid},"
+                " from which this one was forked; open another one to receive messages here"
             )
 
     @contextmanager

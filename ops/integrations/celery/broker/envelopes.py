@@ -110,8 +110,8 @@ def build_envelope(message: dict[str, Any], exchange: str, key: str, eta_lead: f
     if envelope.size > BYTES_MAX:
         description = f"the task {headers['task']!r}" if "task" in headers else "the message"
         raise TooLarge(
-            f"{description} has {envelope.size:,} bytes, and a message can have 64 MiB; store the data elsewhere and"
-            " send its name, or compress it with compression='zlib'"
+            f"{description} has {envelope.size:,} bytes, and a message can have 64 MiB;"
+            " store the data elsewhere and send its name, or compress it with compression='zlib'"
         )
     return envelope
 

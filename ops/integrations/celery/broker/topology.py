@@ -158,8 +158,8 @@ class Topology:
         if (actual_kind := self.type_of(exchange)) != kind:
             self._exchanges.pop(exchange, None)  # The user may delete the exchange and try again.
             raise PreconditionFailed(
-                f"the exchange {exchange!r} has the type {actual_kind!r}, not {kind!r}; delete it, or use another"
-                " name"
+                f"the exchange {exchange!r} has the type {actual_kind!r}, not {kind!r};"
+                " delete it, or use another name"
             )
         self._exchanges.setdefault(exchange, (kind, set()))
 

@@ -404,8 +404,9 @@ class Search:
             module, dot, _ = full_name.partition(".")
             if full_name in _PARSERS:
                 return (
-                    f"{full_name} reads names, such as %b and %Z, by the host's locale and time zone: write a "
-                    'format of numbers, such as "%d.%m.%Y %z", in the call or in a constant of this module'
+                    f"{full_name} reads names, such as %b and %Z, by the host's locale and time zone: "
+                    'write a format of numbers, such as "%d.%m.%Y %z", '
+                    "in the call or in a constant of this module"
                 )
             if full_name in _ROUNDED:
                 return f"{full_name} differs in its last digits between CPUs: use integers"

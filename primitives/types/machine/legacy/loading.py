@@ -105,8 +105,9 @@ def _check_module(machine_class: type[StateMachine]) -> None:
             and base.__module__ != machine_class.__module__
         ):
             raise OldRule(
-                f"{machine_class.__name__} is in {machine_class.__module__}, but its previous version is in {base.__module__}: "
-                "move it there, since nodes check only the methods in a class's own module"
+                f"{machine_class.__name__} is in {machine_class.__module__}, "
+                f"but its previous version is in {base.__module__}: move it there, "
+                "since nodes check only the methods in a class's own module"
             )
 
 
@@ -116,15 +117,15 @@ def _seal(machine_class: type[StateMachine], module: ModuleType, tree: ast.Modul
         seal = seal_of(machine_class, module, tree)
     except LostAssert as error:
         raise OldRule(
-            f"{error} uses assert or __debug__, so {machine_class.__name__} would have other results on this node: "
-            "start it without PYTHONOPTIMIZE and python -O"
+            f"{error} uses assert or __debug__, so {machine_class.__name__} would have other results "
+            "on this node: start it without PYTHONOPTIMIZE and python -O"
         ) from None
     except Exception as error:  # Sealing imports the project's modules, which may raise anything.
         raise OldRule(f"{machine_class.__name__} uses a module that cannot be imported: {error!r}") from error
     if len(ascii(seal)) > SEAL_BYTES_MAX:
         raise OldRule(
-            f"{machine_class.__name__} reaches {len(seal) - 1} top-level names of its project, too many to check for "
-            "edits: let it use fewer, or install some modules as a library"
+            f"{machine_class.__name__} reaches {len(seal) - 1} top-level names of its project, "
+            "too many to check for edits: let it use fewer, or install some modules as a library"
         )
     return seal
 

@@ -59,7 +59,10 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
 def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
     """Converts a denial by the gate to an HTTP status and a message for a person in a browser."""
     if denial.cause == Cause.RIGHT:
-        text = f"This needs the right {RIGHT_NAMES[need.right]} for everything, which {caller.user} does not have."
+        text = (
+            f"This needs the right {RIGHT_NAMES[need.right]} for everything, "
+            f"which {caller.user} does not have."
+        )
         return Refusal(403 if need.right == Right.ADMIN else 401, text)
     if denial.cause == Cause.TOKEN:
         return Refusal(401, _BAD_TOKEN)
