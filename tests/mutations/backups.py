@@ -36,4 +36,4 @@ def _expired_pause_confirmed(patch: Patch) -> None:
 
 @mutation("restore-ignores-decisions", "A restore drops every reservation.", rule=RULE, suites=SUITES)
 def _restore_ignores_decisions(patch: Patch) -> None:
-    swap(patch, reservations, "committed_in", lambda applier: set())
+    swap(patch, reservations, "find_committed_attempts", lambda applier: set())

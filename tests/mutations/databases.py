@@ -53,7 +53,7 @@ def _edit(patch: Patch, owner: type, name: str, right: str, wrong: str) -> None:
     suites=_CUT_OFF,
 )
 def _append_behind_any_record(patch: Patch) -> None:
-    _edit(patch, Server, "append", "head.seq != record.seq - 1 or head.writer != former", "False")
+    _edit(patch, Server, "append", "head.seq != record.seq - 1 or head.writer != previous_writer", "False")
 
 
 @mutation(
@@ -96,7 +96,9 @@ def _empty_batch_counts_as_synced(patch: Patch) -> None:
     suites=_SCENES,
 )
 def _append_proves_later_reads(patch: Patch) -> None:
-    _edit(patch, Roles, "_ship", "if asked is not None:", "if (asked := host.requested()) is not None:")
+    right = "if requested_round is not None:"
+    wrong = "if (requested_round := host.peek_sync_request()) is not None:"
+    _edit(patch, Roles, "_commit_node_writes", right, wrong)
 
 
 @mutation(
@@ -165,8 +167,8 @@ def _writer_keeps_no_records(patch: Patch) -> None:
     suites=_FAILOVERS,
 )
 def _takeover_after_any_failover(patch: Patch) -> None:
-    objection = journal.find_takeover_obstacle
-    swap(patch, journal, "objection", lambda state, is_lossless: objection(state, True))
+    find_obstacle = journal.find_takeover_obstacle
+    swap(patch, journal, "find_takeover_obstacle", lambda state, is_lossless: find_obstacle(state, True))
 
 
 @mutation(
@@ -176,7 +178,7 @@ def _takeover_after_any_failover(patch: Patch) -> None:
     suites=_SCENES,
 )
 def _witnesses_are_ignored(patch: Patch) -> None:
-    swap(patch, journal, "witness", lambda state: "")
+    swap(patch, journal, "describe_lost_records", lambda state: "")
 
 
 @mutation(
@@ -186,7 +188,7 @@ def _witnesses_are_ignored(patch: Patch) -> None:
     suites=_CUT_OFF,
 )
 def _cut_off_node_keeps_its_clients(patch: Patch) -> None:
-    _edit(patch, Roles, "_ship", "return  #", "pass  #")
+    _edit(patch, Roles, "_commit_node_writes", "return  #", "pass  #")
 
 
 @mutation(
@@ -216,7 +218,7 @@ def _deposed_writer_keeps_trying(patch: Patch) -> None:
     suites=_DEATHS,
 )
 def _turn_frees_the_last_whole_copy(patch: Patch) -> None:
-    _edit(patch, Server, "append", "self._needed(record)", "record.seq * record.turns")
+    _edit(patch, Server, "append", "self._oldest_needed_seq(record)", "record.seq * record.turns")
 
 
 @mutation(
@@ -226,7 +228,7 @@ def _turn_frees_the_last_whole_copy(patch: Patch) -> None:
     suites=_DEATHS,
 )
 def _copy_counts_from_its_beginning(patch: Patch) -> None:
-    _edit(patch, Writer, "add", "is_whole = ", "is_whole = message.begins_copy or ")
+    _edit(patch, Writer, "add", "completes_copy = ", "completes_copy = message.begins_copy or ")
 
 
 # --- Copies and messages ------------------------------------------------------------------------------
@@ -239,7 +241,13 @@ def _copy_counts_from_its_beginning(patch: Patch) -> None:
     suites=_CALM,
 )
 def _slice_skips_a_row(patch: Patch) -> None:
-    _edit(patch, ShippingStore, "copy_slice", "following = family, key", r'following = family, key + b"\0"')
+    _edit(
+        patch,
+        ShippingStore,
+        "copy_slice",
+        "next_position = family, key",
+        r'next_position = family, key + b"\0"',
+    )
 
 
 @mutation(
@@ -275,7 +283,7 @@ def _new_cache_skips_batches_within_a_copy(patch: Patch) -> None:
     suites=_CALM,
 )
 def _copy_falls_behind(patch: Patch) -> None:
-    _edit(patch, ShippingStore, "ship", "COPIED_A_BYTE * size + credit", "credit")
+    _edit(patch, ShippingStore, "ship", "COPY_BYTES_PER_BYTE * size + extra_copy_bytes", "extra_copy_bytes")
 
 
 @mutation(
@@ -285,7 +293,13 @@ def _copy_falls_behind(patch: Patch) -> None:
     suites=_DEATHS,
 )
 def _unfinished_message_is_continued(patch: Patch) -> None:
-    _edit(patch, Follower, "_take", "self._bodies, self.has_resigned = [],", "self.has_resigned =")
+    _edit(
+        patch,
+        Follower,
+        "_apply_record",
+        "self._partial_message, self.has_resigned =",
+        "_, self.has_resigned =",
+    )
 
 
 @mutation(
@@ -295,4 +309,4 @@ def _unfinished_message_is_continued(patch: Patch) -> None:
     suites=_DEATHS,
 )
 def _copy_counts_before_its_last_record(patch: Patch) -> None:
-    _edit(patch, Writer, "add", " and at == len(bodies) - 1", "")
+    _edit(patch, Writer, "add", " and position == len(bodies) - 1", "")

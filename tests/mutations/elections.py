@@ -158,7 +158,7 @@ def _notice_of_an_older_term(patch: Patch) -> None:
     suites=CONSENSUS,
 )
 def _votes_for_shorter_logs(patch: Patch) -> None:
-    swap(patch, election, "_up_to_date", lambda s, m: True)
+    swap(patch, election, "_check_log_up_to_date", lambda s, m: True)
 
 
 @mutation(

@@ -38,4 +38,4 @@ def _balancer_ignores_the_level(patch: Patch) -> None:
     suites=RELEASES,
 )
 def _level_raised_too_early(patch: Patch) -> None:
-    swap(patch, levels, "obstacle_to_level", lambda state, here, connected, level: "")
+    swap(patch, levels, "find_upgrade_obstacle", lambda state, here, connected, level: "")

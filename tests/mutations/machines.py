@@ -323,8 +323,8 @@ def _entries_removed_untold(patch: Patch) -> None:
 def _condition_not_looked_at(patch: Patch) -> None:
     compare_and_set = mapops._compare_and_set
 
-    def rash(ctx: Context, args: list[Any], body: bytes) -> Result:
-        answer = compare_and_set(ctx, args, body)
+    def rash(ctx: Context, args: list[Any], body: bytes, flags: int = 0) -> Result:
+        answer = compare_and_set(ctx, args, body, flags)
         if answer[0] == Code.CONDITION and ctx.revision % 5 == 0:
             return mapops._put(ctx, [args[0]], body[args[2] :])
         return answer
@@ -341,10 +341,10 @@ def _condition_not_looked_at(patch: Patch) -> None:
 def _absence_not_looked_at(patch: Patch) -> None:
     put = mapops._put
 
-    def rash(ctx: Context, args: list[Any], body: bytes) -> Result:
+    def rash(ctx: Context, args: list[Any], body: bytes, keep_flag: int = 0) -> Result:
         if len(args) == 4 and args[2] & mapops.Flag.IF_ABSENT and ctx.revision % 5 == 0:
             args = [args[0], args[1], args[2] & ~mapops.Flag.IF_ABSENT, args[3]]
-        return put(ctx, args, body)
+        return put(ctx, args, body, keep_flag)
 
     swap(patch, mapops, "_put", rash)
 

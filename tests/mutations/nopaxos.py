@@ -60,7 +60,7 @@ def _no_op_replaces_nothing(patch: Patch) -> None:
             s.matched = max(s.matched, entries[0].index)
         adopt(s, entries, commit)
 
-    swap(patch, state, "adopt", keeping)
+    swap(patch, state, "merge_entries", keeping)
 
 
 @mutation(
@@ -75,7 +75,7 @@ def _tickets_not_checked(patch: Patch) -> None:
             s.log.append(s.held[s.log.last + 1][1])
             state.drop_buffered(s, s.log.last)
 
-    swap(patch, sequencing, "log_held", careless)
+    swap(patch, sequencing, "append_buffered", careless)
 
 
 @mutation(
@@ -85,7 +85,7 @@ def _tickets_not_checked(patch: Patch) -> None:
     suites=NOPAXOS,
 )
 def _logs_not_merged(patch: Patch) -> None:
-    swap(patch, views, "_next_source", lambda s: NOBODY)
+    swap(patch, views, "_choose_fetch_source", lambda s: NOBODY)
 
 
 @mutation(
@@ -101,7 +101,7 @@ def _longest_log_ignored(patch: Patch) -> None:
         source, own = next_source(s), state.make_own_report(s)
         return source if source != NOBODY and s.reports[source][:2] > own[:2] else NOBODY
 
-    swap(patch, views, "_next_source", content)
+    swap(patch, views, "_choose_fetch_source", content)
 
 
 @mutation(

@@ -41,7 +41,7 @@ def _readindex_context_reused(patch: Patch) -> None:
     join = ReadRounds.join
 
     def reusing(self: ReadRounds) -> int:
-        self._made = 0
+        self._last_context = 0
         return join(self)
 
     patch.setattr(ReadRounds, "join", reusing)
@@ -97,7 +97,7 @@ def _cut_at_its_end(s: State, entries: Sequence[Entry]) -> None:
     suites=CONSENSUS,
 )
 def _truncation_without_conflict(patch: Patch) -> None:
-    swap(patch, following, "_merge", _cut_at_its_end)
+    swap(patch, following, "_merge_entries", _cut_at_its_end)
 
 
 @mutation(
@@ -150,7 +150,7 @@ def _heartbeat_commit_not_capped(patch: Patch) -> None:
             ),
         )
 
-    swap(patch, leading, "_heartbeat", uncapped)
+    swap(patch, leading, "_send_heartbeat", uncapped)
 
 
 @mutation(
@@ -176,7 +176,7 @@ def _back_off_by_one(patch: Patch) -> None:
     suites=CONSENSUS,
 )
 def _lost_window_not_found_out(patch: Patch) -> None:
-    swap(patch, leading, "_check_window", lambda s, p: None)
+    swap(patch, leading, "_check_for_lost_appends", lambda s, p: None)
 
 
 @mutation(

@@ -286,7 +286,7 @@ def _queued_for_an_earlier_boot(patch: Patch) -> None:
         begin(self, name, link, *more, **options)
         former = links.get(name)
         if former is not None and not former.queue.is_empty:
-            for field in ("_urgent", "_lanes", "_turns", "_lanes_made", "_bytes"):
+            for field in ("_urgent", "_lanes", "_lane_order", "_last_lane_number", "_queued_bytes"):
                 setattr(self.queue, field, getattr(former.queue, field))
             self.backlog.set()
         links[name] = self

@@ -108,8 +108,8 @@ def _thaws_without_refusal(patch: Patch) -> None:
     def hasty(self: OutgoingMove, phase: int) -> None:
         enter(self, Phase.THAW if phase == Phase.REFUSE else phase)
 
-    def began(self: OutgoingMove, *args: object) -> None:
-        begin(self, *args)
+    def began(self: OutgoingMove, *args: object, **options: object) -> None:
+        begin(self, *args, **options)
         if self.phase == Phase.REFUSE:
             self.phase = Phase.THAW
 
