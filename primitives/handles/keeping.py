@@ -21,7 +21,7 @@ from quorate.primitives.errors import (
     WatchOverflow,
 )
 from quorate.primitives.handles.blocks import BackgroundTask, BlockScope, block_scope
-from quorate.primitives.handles.lasting import PATIENCE, PAUSE_SECONDS, is_transient
+from quorate.primitives.handles.lasting import PAUSE_SECONDS, is_transient
 
 _INTERRUPTIONS: Final = (Compacted, Deleted, OutcomeUnknown, SessionLost, WatchOverflow)
 
@@ -51,7 +51,8 @@ class MaintainedBlock(Generic[K]):
         self._error: Exception | None = None
 
     async def __aenter__(self) -> K:
-        """Waits until the value is ready."""
+        """Waits until the value is ready, also through an outage: a web server stops all its workers if one
+        of them fails to start."""
         value, ready = self._make(), anyio.Event()
         self._error = None
         self._scope = block_scope()
@@ -92,7 +93,6 @@ class MaintainedBlock(Generic[K]):
 async def _attempt(value: MaintainedValue, ready: anyio.Event) -> None:
     """Makes one attempt, and returns when the next one is due. Until the value is first ready, refusals such
     as an exceeded quota are raised instead of retried."""
-    PATIENCE.set(ready.is_set() or None)
     try:
         await value._keep_lease(ready)
     except _INTERRUPTIONS:

@@ -196,6 +196,27 @@ def test_call_timeout_spares_waits_for_other_clients_and_another_thread_ends_the
         cluster.nodes[0].thaw()
 
 
+def test_blocks_that_begin_in_an_outage_wait_for_its_end():
+    async def enter(block):
+        async with block:
+            pass
+
+    async def main():
+        async with quorate.connect(cluster.url, call_timeout=0.3) as client:
+            cluster.nodes[0].freeze()
+            group = client.group("web")
+            async with anyio.create_task_group() as tasks:
+                for block in (client.map("m").cached(), group.cached(), group.register("me")):
+                    tasks.start_soon(enter, block)
+                for _ in range(3):
+                    with pytest.raises(TimeoutError):
+                        await client.counter("c").get()
+                cluster.nodes[0].thaw()
+
+    with steady_cluster(1, groups=1) as cluster:
+        anyio.run(main)
+
+
 @pytest.mark.long("faults")
 def test_a_call_behind_submitted_calls_ends_with_them():
     with (
