@@ -179,8 +179,8 @@ def read_on(name, reads):
     value = client.value(name)
     value.set(name)
     direct = client._sessions.thread._direct
-    goal = direct.answered + reads
-    while direct.answered < goal:
+    goal = direct.answered_count + reads
+    while direct.answered_count < goal:
         assert value.get() == name
 """
 

@@ -37,7 +37,7 @@ def tasks(client):
 
     class Recorder(trio.abc.Instrument):
         def task_spawned(self, task):
-            if task.name.endswith(("._execute", "._complete", "Block._run")):
+            if task.name.endswith(("._execute", "._run_and_hand_over", "Block._run")):
                 names.append(task.name)
 
     client.reach(timeout=GUARD_S)

@@ -24,9 +24,13 @@ PLANTED = {
         [
             (f"{HEALTH}/reachability.py", "if copies.is_stuck\n", "if False\n"),
             (f"{HEALTH}/placement.py", "if has_lost_its_name(node)\n", "if False\n"),
-            ("shards/engine/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
-            ("shards/runtime/peers/membership.py", "if not needy:", "if True:"),
-            ("ops/nodes/host_processes.py", "if is_kept(directory):", "if False:"),
+            (
+                "shards/engine/admin/cluster_admin.py",
+                "if stuck_groups and old.state",
+                "if False and old.state",
+            ),
+            ("shards/runtime/peers/membership.py", "if not groups_at_risk:", "if True:"),
+            ("ops/nodes/host_processes.py", "if must_keep(directory):", "if False:"),
         ],
     ),
     "status misses a cut link": (
@@ -40,11 +44,11 @@ PLANTED = {
         [
             (
                 "shards/runtime/peers/membership.py",
-                "return _NEEDS_LEVEL if is_further",
-                "return None if is_further",
+                "if is_extra_process and theirs.levels",
+                "if False and theirs.levels",
             ),
-            ("shards/engine/balancing/nodes.py", "if use.host in staying:", "if False:"),
-            ("shards/engine/balancing/rules.py", "if len(hosts) < len(uses):", "if False:"),
+            ("shards/engine/balancing/nodes.py", "if usage.host in hosts_with_voter:", "if False:"),
+            ("shards/engine/balancing/rules.py", "if len(hosts) < len(usages):", "if False:"),
         ],
     ),
 }

@@ -29,7 +29,7 @@ class Led:
 
     def __init__(self) -> None:
         replica: Any = SimpleNamespace(
-            role=Role.LEADER, term=3, leader=1, commit=0, applied_to=lambda index: None
+            role=Role.LEADER, term=3, leader=1, commit=0, on_applied=lambda index: None
         )
         store: Any = SimpleNamespace(
             log=lambda group: SimpleNamespace(last_index=lambda: Index(0)),

@@ -19,15 +19,17 @@ PLANTED = "import math\nfrom quorate.shards.frontends.api.sessions import Sessio
 BROKEN = {
     "stream_breaks": """
 from quorate.shards.frontends.api.service import Service
-async def closing(self, exchange, keep=Service._open):
+async def closing(self, exchange, keep=Service._serve_open):
     try:
         await keep(self, exchange)
     finally:
         [session.close() for session in self.sessions.values()]
-Service._open = closing""",
-    "proxy_stops": "S._end = lambda self, end=S._end: (self.close(), end(self))",
-    "program_freezes": "S.ping = lambda s, *a, f=S.ping: (f(s, *a), setattr(s._life, 'deadline', math.inf))",
-    "lock_is_deleted": "S._until_let_go = staticmethod(lambda dropped: trio.lowlevel.checkpoint())",
+Service._serve_open = closing""",
+    "proxy_stops": "S._find_end_entry = lambda self, end=S._find_end_entry: (self.close(), end(self))",
+    "program_freezes": (
+        "S.on_ping = lambda s, *a, f=S.on_ping: (f(s, *a), setattr(s._lifetime, 'deadline', math.inf))"
+    ),
+    "lock_is_deleted": "S._wait_until_dropped = staticmethod(lambda dropped: trio.lowlevel.checkpoint())",
 }
 
 

@@ -114,7 +114,7 @@ async def served():
 async def main():
     options = config.Options(name="n1", data=sys.argv[1], listen=f"127.0.0.1:{port}", groups=1)
     with scope:
-        await serve.run(config.settings(options), until_eof=False, served=served)
+        await serve.run(config.build_settings(options), until_eof=False, served=served)
 with socket.create_server(("127.0.0.1", 0)) as free:
     port, scope = free.getsockname()[1], trio.CancelScope()
 trio.run(main)

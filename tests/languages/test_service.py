@@ -338,7 +338,7 @@ async def stall(*_):
     async with quorate.connect(%r, namespace=%r) as client:
         await client.map("m").delete()
         await client.map("m").put(2, 2)
-it.Stalls.wait_for_reader = stall
+it.StalledWatches.wait_for_reader = stall
 """
     python.map("m").put(0, 0)
     with proxy(node.url, planted % (node.url, python.namespace)) as process, Api(process.address) as api:

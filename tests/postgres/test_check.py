@@ -128,7 +128,7 @@ def test_options_that_do_not_fit_are_refused(flags, reason, capsys):
 def test_a_check_of_the_computer_loads_no_driver(tmp_path):
     text = (
         "import sys; from quorate.ops.cli.app import run; from quorate.ops.nodes import fitness\n"
-        "fitness._SYNC_S = fitness._PAUSES_S = 0.01; run(['check', 'perf'])\n"
+        "fitness._SYNC_TEST_S = fitness._PAUSE_TEST_S = 0.01; run(['check', 'perf'])\n"
         "print([name for name in sys.modules if 'psycopg' in name])"
     )
     done = subprocess.run(

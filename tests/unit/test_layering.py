@@ -319,7 +319,7 @@ def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, st
     [
         ("primitives/types/a/machine.py", "import anyio"),
         ("primitives/types/a/machine_rows.py", "from . import handle"),
-        ("primitives/host/a.py", "from quorate.primitives.handles.many import Walk"),
+        ("primitives/host/a.py", "from quorate.primitives.handles.many import PartitionScan"),
         ("primitives/wire/a.py", "import quorate.primitives.replicated.line"),
         ("primitives/types/a/rows.py", ""),
     ],

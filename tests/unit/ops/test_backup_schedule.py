@@ -92,7 +92,7 @@ def test_the_next_backup_is_due_after_the_interval_or_when_its_node_is_gone() ->
 
 @pytest.mark.parametrize("level", [1, 2])
 def test_nothing_is_logged_for_backups_that_a_node_of_the_first_release_cannot_read(level: int) -> None:
-    leader: Any = SimpleNamespace(leads=True, applied_inherited=True)
+    leader: Any = SimpleNamespace(leads=True, has_applied_inherited=True)
     cluster: Any = SimpleNamespace(state=SimpleNamespace(level=level))
     groups, unused = {SYSTEM_GROUP: leader}, cast(Any, None)
     assert ClusterAccess(NodeId(1), cluster, groups, {}, unused, unused).leads_cluster is (level > 1)

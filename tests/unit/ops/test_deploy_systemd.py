@@ -21,7 +21,7 @@ ANALYZE = shutil.which("systemd-analyze")
 CONFINED = """
 import ctypes, socket, struct, sys
 from quorate.ops.cli import main
-from quorate.ops.nodes.own_address import own_address
+from quorate.ops.nodes.own_address import find_own_address
 
 number, *families = map(int, sys.argv.pop(1).split())
 LOAD, EQUAL, RETURN, PERMIT, REFUSE = 0x20, 0x15, 0x06, 0x7FFF0000, 0x50000 | 97
@@ -36,7 +36,7 @@ assert libc.prctl(22, 2, struct.pack("HP", len(steps), ctypes.addressof(code)), 
 try:
     socket.socket(socket.AF_NETLINK, socket.SOCK_RAW)
 except OSError:
-    print("address:", own_address(ipv6=False), flush=True)
+    print("address:", find_own_address(ipv6=False), flush=True)
     main.main()
 """
 """Runs the command line with the kinds of sockets and of memory that the unit permits."""

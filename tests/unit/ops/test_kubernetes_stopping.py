@@ -32,7 +32,7 @@ _CONTAINER = """
 import os, signal, sys
 from quorate.ops.kubernetes import first_process
 
-first_process.HANGING_S = int(sys.argv[1])
+first_process.STOP_TIMEOUT_S = int(sys.argv[1])
 own_pid, os.getpid = os.getpid, lambda: 1
 first_process.continue_as_child()
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

@@ -24,8 +24,8 @@ def hold(front):
     async def run():
         child = Child.start(sys.argv[1:], {"QUORATE_FENCING_TOKEN": "7"}, front)
         async def follow():
-            async for order in front.follow():
-                child.pass_on(order)
+            async for order in front.receive_signals():
+                child.forward_signal(order)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follow)
             code = await child.wait(grace_s=0.2, tell_stuck=print)

@@ -243,11 +243,11 @@ def test_a_node_that_cannot_tell_its_address_asks_for_it(monkeypatch: pytest.Mon
 
 LISTENS_AT_ITS_OWN = """
 import socket, subprocess
-from quorate.ops.nodes.own_address import own_address
+from quorate.ops.nodes.own_address import find_own_address
 
 def listen():
     for ipv6 in (False, True):
-        address = own_address(ipv6=ipv6)
+        address = find_own_address(ipv6=ipv6)
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as listener:
             listener.bind((address, 0))
         print(address)

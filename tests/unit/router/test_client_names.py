@@ -43,7 +43,7 @@ class Groups:
         self.core = SimpleNamespace(
             shard_map=Map(1, 1, 1, 2, 2, 2),
             cancel=lambda *_: None,
-            catalog=SimpleNamespace(map=lambda _: None, names=self.list_names),
+            catalog=SimpleNamespace(map=lambda _: None, list_names=self.list_names),
             node_requests=SimpleNamespace(shard_map=lambda everywhere: None, admin=self.admin),
         )
 

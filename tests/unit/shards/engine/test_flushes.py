@@ -59,7 +59,7 @@ class Stage:
         writer: Any = SimpleNamespace(
             batch=lambda: SimpleNamespace(is_empty=False),
             write=self._write,
-            sync_last=self._sync_last,
+            request_sync=self._request_sync,
             log_times=LogTimes(MemoryNotes(), b""),
         )
         context: Any = SimpleNamespace(
@@ -75,7 +75,7 @@ class Stage:
         assert waits == []
         self.batches += 1
 
-    def _sync_last(self) -> None:
+    def _request_sync(self) -> None:
         """A sync is requested for each batch, once it is written."""
         self.settled += 1
         assert self.settled == self.batches

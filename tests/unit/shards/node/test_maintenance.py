@@ -40,7 +40,12 @@ async def test_clients_wait_for_another_node_only_if_one_could_take_over_from_a_
     engine = engines.up[NodeId(1)]
     shortage = Shortage.LOW
     space: Any = SimpleNamespace(
-        check=lambda former: shortage, free=0, spare=0, table_bytes=0, reserve=1 << 20, must_keep=False
+        check=lambda former: shortage,
+        free=0,
+        spare=0,
+        table_bytes=0,
+        reserve=1 << 20,
+        should_create_ballast=False,
     )
     waker: Any = SimpleNamespace(wake=lambda: None)
 

@@ -49,7 +49,7 @@ def test_each_page_of_holds_is_checked(
     users: Users, group: GroupId, lost: int | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in (holds, group_admin):
-        monkeypatch.setattr(module, "HOLDS_A_PAGE", 2)
+        monkeypatch.setattr(module, "HOLDS_PER_PAGE", 2)
     client = Client(users, group)
     stems = [stem for _, stem in sorted((client.lock(stem), stem) for stem in "abcde")]
     client.keep_only(*[stem for at, stem in enumerate(stems) if at != lost])

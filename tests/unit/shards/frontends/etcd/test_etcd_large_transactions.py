@@ -57,10 +57,10 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """A few entries are as many as thousands otherwise."""
     for module, name, value in (
         (etcd_entries, "PAGE_BYTES_MAX", 200),
-        (etcd_entries, "PASSED_MAX", 9),
-        (etcd_entries, "_RESERVED", 2),
+        (etcd_entries, "SCANNED_MAX", 9),
+        (etcd_entries, "_BUDGET_RESERVE", 2),
         (etcd_reading, "PAGE_ENTRIES", 7),
-        (etcd_transactions, "_PASSED_MAX", 20),
+        (etcd_transactions, "_SCANNED_MAX", 20),
         (etcd_transactions, "_READ_MAX", 20),
         (etcd_transactions, "_CHECKED_MAX", 3),
         (etcd_transactions, "ROWS_MAX", 50),

@@ -47,7 +47,7 @@ while True:
         pass
     if number % 3 == 0:
         store.sync()
-        store.synced(number)
+        store.on_synced(number)
         print(number, flush=True)
 """
 
