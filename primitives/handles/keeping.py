@@ -29,11 +29,11 @@ _INTERRUPTIONS: Final = (Compacted, Deleted, OutcomeUnknown, SessionLost, WatchO
 class MaintainedValue(Protocol):
     """The value of a :class:`MaintainedBlock` block."""
 
-    async def _keep_lease(self, ready: anyio.Event) -> None:
+    async def _maintain(self, ready: anyio.Event) -> None:
         """Makes one attempt to maintain the value, and runs until it raises. Sets ``ready`` once the block
         may begin."""
 
-    def _find_end_entry(self, error: Exception | None) -> None:
+    def _on_end(self, error: Exception | None) -> None:
         """Called when no further attempt follows, because of ``error`` or because the block has ended."""
 
 
@@ -74,7 +74,7 @@ class MaintainedBlock(Generic[K]):
             self._error = error  # ``__aexit__`` raises it once the block is cancelled.
             self._scope.cancel()
         finally:
-            value._find_end_entry(self._error)
+            value._on_end(self._error)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -94,7 +94,7 @@ async def _attempt(value: MaintainedValue, ready: anyio.Event) -> None:
     """Makes one attempt, and returns when the next one is due. Until the value is first ready, refusals such
     as an exceeded quota are raised instead of retried."""
     try:
-        await value._keep_lease(ready)
+        await value._maintain(ready)
     except _INTERRUPTIONS:
         await anyio.lowlevel.checkpoint()
     except QuorateError as error:

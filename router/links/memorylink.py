@@ -169,7 +169,7 @@ class MemoryLink:
             self._drainer = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(self._abort_drainer)
 
-    def mark_restore_done(self) -> None:
+    def finish(self) -> None:
         """Accepts no more data, and closes the connection once the other end has received everything, while
         :meth:`run` runs. Never blocks."""
         self._finishing = True

@@ -196,7 +196,7 @@ class ClientServer:
             except Exception as error:
                 self._fail(client, error)
 
-    def mark_restore_done(self, connection: int) -> None:
+    def finish(self, connection: int) -> None:
         """Closes a connection. Earlier frames are still delivered, unless the client does not read them."""
         client = self._clients.pop(connection, None)
         if client is not None:
@@ -204,7 +204,7 @@ class ClientServer:
                 if client.link.queued_bytes:
                     client.link.close()
                 else:
-                    client.link.mark_restore_done()
+                    client.link.finish()
 
     # --- Tasks --------------------------------------------------------------------------------------
 

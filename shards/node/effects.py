@@ -29,7 +29,7 @@ class ClientSender(Protocol):
     def send(self, connection: int, frames: Sequence[bytes]) -> None:
         """Sends whole frames to a client."""
 
-    def mark_restore_done(self, connection: int) -> None:
+    def finish(self, connection: int) -> None:
         """Closes a client's connection after its frames are sent."""
 
 
@@ -69,11 +69,11 @@ class EffectRunner:
             for connection, frames in effects.clients.items():
                 self._clients.send(connection, frames)
 
-    def mark_restore_done(self, syncer: Syncer, effects: Effects) -> None:
+    def finish(self, syncer: Syncer, effects: Effects) -> None:
         """Carries out everything that is left at the end of a round."""
         self.send(syncer, effects)
         for connection in effects.close:
-            self._clients.mark_restore_done(connection)
+            self._clients.finish(connection)
         for node, reason in effects.bad_peers:
             self._peers.drop(self._names.get(node, ""), reason)
         for event in effects.news:

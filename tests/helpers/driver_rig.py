@@ -75,7 +75,7 @@ class FakeClients:
     def send(self, connection: int, frames: Sequence[bytes]) -> None:
         self.said.all.append(("client", connection, *frames))
 
-    def mark_restore_done(self, connection: int) -> None:
+    def finish(self, connection: int) -> None:
         self.said.all.append(("finish", connection))
 
 

@@ -23,7 +23,7 @@ class ServedLink:
         self.delay = 0.0
         """How many seconds each frame is on its way to the client."""
         self._unsent, self._to_send = anyio.create_memory_object_stream[bytes](math.inf)
-        self.mark_restore_done = self._unsent.close
+        self.finish = self._unsent.close
 
     def send(self, data: bytes) -> bool:
         with suppress(anyio.ClosedResourceError, anyio.BrokenResourceError):
@@ -82,7 +82,7 @@ class ModelServer:
         async with stream, anyio.create_task_group() as group:
             link = ServedLink(group.cancel_scope)
             self.links.setdefault(node, []).append(link)
-            model = ModelConnection(self.cluster, node, link.send, link.mark_restore_done)
+            model = ModelConnection(self.cluster, node, link.send, link.finish)
             group.start_soon(link.run, stream)
             try:
                 async for data in stream:

@@ -184,7 +184,7 @@ class Caller:
         assert answer.code == Code.OK
         self.number = int(answer.revision)
         args, body = create_arguments("", name, type, 0, None)
-        created = self.mark_restore_done(self._send(CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body))
+        created = self.finish(self._send(CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body))
         assert created.code == Code.OK, created
         self.primitive = PrimitiveId(self.slot, decode_catalog_entry(created.result).revision)
 
@@ -225,7 +225,7 @@ class Caller:
         for sequence in sorted(again & self._commands.keys()):
             self._try(sequence)
 
-    def mark_restore_done(self, sequence: int) -> Answer:
+    def finish(self, sequence: int) -> Answer:
         """Runs until a command is answered."""
         for turn in range(4000):
             if sequence in self.answers:
@@ -239,7 +239,7 @@ class Caller:
 
     def do(self, op: int, *args: object) -> Answer:
         """Sends a command, and runs until it is answered."""
-        return self.mark_restore_done(self.send(op, *args))
+        return self.finish(self.send(op, *args))
 
     def ask(self, op: int, *args: object) -> Answer:
         """Sends a linearizable query, and runs until it is answered."""
@@ -300,7 +300,7 @@ class Filling(Caller):
         ]
         self.rows += number
         for sequence in sequences:
-            assert self.mark_restore_done(sequence).code == Code.OK
+            assert self.finish(sequence).code == Code.OK
 
     def check(self) -> None:
         """Compares every row."""

@@ -25,7 +25,7 @@ async def closing(self, exchange, keep=Service._serve_open):
     finally:
         [session.close() for session in self.sessions.values()]
 Service._serve_open = closing""",
-    "proxy_stops": "S._find_end_entry = lambda self, end=S._find_end_entry: (self.close(), end(self))",
+    "proxy_stops": "S._end = lambda self, end=S._end: (self.close(), end(self))",
     "program_freezes": (
         "S.on_ping = lambda s, *a, f=S.on_ping: (f(s, *a), setattr(s._lifetime, 'deadline', math.inf))"
     ),

@@ -481,7 +481,7 @@ class FakeNode:
         """Returns at once, because this link never has unsent data."""
         await trio.lowlevel.checkpoint()
 
-    def mark_restore_done(self) -> None:
+    def finish(self) -> None:
         """Does nothing."""
 
     def close(self) -> None:

@@ -291,7 +291,7 @@ class Registration(InterruptProtected, Generic[V, M, R]):
             await self._changed.wait()
         raise self._error.with_traceback(None)
 
-    async def _keep_lease(self, ready: anyio.Event) -> None:
+    async def _maintain(self, ready: anyio.Event) -> None:
         try:
             async with await self._group._join_when_free(
                 self.id, self._grace_ms, self._metadata
@@ -312,7 +312,7 @@ class Registration(InterruptProtected, Generic[V, M, R]):
     def _log(self, message: str) -> None:
         self._port._warn(f"{self.id!r} of group {self._group.name!r} {message}")
 
-    def _find_end_entry(self, error: Exception | None) -> None:
+    def _on_end(self, error: Exception | None) -> None:
         self._error = error or MembershipEnded(
             f"{self.id!r} has left {format_name(self._ref.name)}; register again"
         )

@@ -110,7 +110,7 @@ class CachedMap(Mapping[Any, V]):
         for key in removed_keys:
             del self._entries[key]
 
-    async def _keep_lease(self, ready: anyio.Event) -> None:
+    async def _maintain(self, ready: anyio.Event) -> None:
         """Opens a watch, loads its initial listing, and applies its events until it ends. The old entries
         stay visible until the listing is complete."""
         try:
@@ -141,7 +141,7 @@ class CachedMap(Mapping[Any, V]):
             self._collect_change(event, changes)
         self._apply_changes(changes)
 
-    def _find_end_entry(self, error: Exception | None) -> None:
+    def _on_end(self, error: Exception | None) -> None:
         self._error = error
 
     def __getitem__(self, key: Any) -> V:

@@ -171,11 +171,11 @@ class Session:
                     with self._lifetime:
                         await self._end_late_calls()
                 finally:
-                    self._find_end_entry()
+                    self._end()
         finally:
             self.ended.set()
 
-    def _find_end_entry(self) -> None:
+    def _end(self) -> None:
         self._is_over = True
         is_given_up = self._lifetime.cancel_called and self._denial is None and not self._has_moved
         if self._send_promise is not None and not is_given_up:
@@ -410,10 +410,10 @@ class Session:
         if self._is_over or self._lifetime.cancel_called:
             raise SessionLost("the session ended before the grant could be delivered")
         number = next(self._numbers)
-        until = self._valid_until(self._keep_lease(number, held))
+        until = self._valid_until(self._add_hold(number, held))
         return {"held": number, "until": until, "ticket": b"" if self.moving is None else make_ticket(held)}
 
-    def _keep_lease(self, number: int, held: Held) -> _Hold:
+    def _add_hold(self, number: int, held: Held) -> _Hold:
         hold = self._holds[number] = _Hold(held)
         if isinstance(held, Term):  # A leadership term detects deposal only inside ``async with``.
             self._ensure_monitor(number, hold)
@@ -422,7 +422,7 @@ class Session:
     def _add_rebuilt_grants(self, claims: list[RebuiltGrant]) -> None:
         for number, held, is_whole in claims:
             if held is not None:
-                self._keep_lease(number, held).is_lost = not is_whole
+                self._add_hold(number, held).is_lost = not is_whole
         self._promise_grants([claim.number for claim in claims])
 
     def held(self, number: int) -> Held | None:

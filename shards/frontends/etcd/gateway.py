@@ -313,9 +313,7 @@ class Gateway:
             raise ConnectionRefusedError("other nodes are reached through this one")
         session = self._sessions.get(caller)
         if not (self._logins.may_read(caller) or (session is not None and session.is_used)):
-            self._find_end_entry(
-                caller
-            )  # Otherwise the client would keep redialing, and flood the audit log.
+            self._end_session(caller)  # Otherwise the client would keep redialing, and flood the audit log.
             raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
 
@@ -375,7 +373,7 @@ class Gateway:
             if len(self._sessions) + len(self._opening) >= self._callers_max or self._shares.take(caller):
                 raise refusal(TOO_MANY_REQUESTS)
             opened = self._opening[caller] = trio.Event()
-            self._nursery.start_soon(self._keep_lease, caller, opened)
+            self._nursery.start_soon(self._run_client, caller, opened)
         if opened is not None:
             await opened.wait()
         session = self._sessions.get(caller)
@@ -383,7 +381,7 @@ class Gateway:
             raise Failure(Status.UNAVAILABLE, STOPPED)
         return session
 
-    async def _keep_lease(self, caller: Caller, opened: trio.Event) -> None:
+    async def _run_client(self, caller: Caller, opened: trio.Event) -> None:
         """Keeps a caller's client open until nothing uses it any more."""
         name = f"etcd client at {caller.address}"
         try:
@@ -412,10 +410,10 @@ class Gateway:
                 await session.ended.wait()
             finally:
                 if self._sessions.get(caller) is session:
-                    self._find_end_entry(caller)
+                    self._end_session(caller)
             nursery.cancel_scope.cancel()
 
-    def _find_end_entry(self, caller: Caller) -> None:
+    def _end_session(self, caller: Caller) -> None:
         """Closes the caller's client, if it has one."""
         session = self._sessions.pop(caller, None)
         if session is not None:
@@ -432,7 +430,7 @@ class Gateway:
             if session.idle_s(now_s) >= idle_limit_s or not (
                 session.is_used or self._logins.may_read(caller)
             ):
-                self._find_end_entry(caller)
+                self._end_session(caller)
 
     @asynccontextmanager
     async def _open_renewal_space(self, caller: Caller) -> AsyncIterator[KeySpace]:

@@ -35,5 +35,5 @@ async def replace_contents(writer: Writer, cache: Cache, cluster: bytes) -> None
         await writer.flush()
     store.resign()
     writer.add(store.take())
-    writer.mark_restore_done(cluster)
+    writer.finish(cluster)
     await writer.flush()

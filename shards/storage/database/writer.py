@@ -69,7 +69,7 @@ class Writer:
         """Queues an empty record, as a heartbeat that shows that this writer is alive."""
         self._queue_record(b"", self._last.base, False)
 
-    def mark_restore_done(self, cluster: bytes) -> None:
+    def finish(self, cluster: bytes) -> None:
         """Makes the record that was added last the end of a restore or a recovery."""
         self._last = self._unsent[-1] = self._last._replace(cluster=cluster, timeline=self.timeline)
 

@@ -89,7 +89,7 @@ async def test_finishing_sends_queued_data_first() -> None:
         while not near.statistics().queued_bytes:
             near.send(bytes(1 << 18))
         sent = near.statistics().sent_bytes + near.statistics().queued_bytes
-        near.mark_restore_done()
+        near.finish()
         assert not near.send(b"too late")
         nursery.start_soon(near.run)
         got = 0

@@ -134,7 +134,7 @@ async def test_drained_returns_once_all_was_taken(autojump_clock: trio.testing.M
 async def test_finishing_delivers_queued_data_first(autojump_clock: trio.testing.MockClock) -> None:
     near, far = memory_pair()
     near.send(b"last words")
-    near.mark_restore_done()
+    near.finish()
     assert not near.send(b"too late")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(near.run)

@@ -504,12 +504,12 @@ async def test_a_finished_connection_gets_its_last_frames_and_is_no_longer_read(
     async with serving() as rig:
         client = await rig.greeted()
         rig.server.send(0, [encode_control(FrameKind.REFUSED, ["protocol", "why"])])
-        rig.server.mark_restore_done(0)
+        rig.server.finish(0)
         await client.stream.send_all(encode_requests([(1, 1, b"late")]))
         assert await client.refusal() == ("protocol", "why")
         await rig.engine.until(lambda: rig.engine.closed == [0])
         assert rig.engine.frames == []
-        rig.server.mark_restore_done(0)
+        rig.server.finish(0)
         rig.server.send(0, [b""])
 
 
@@ -520,7 +520,7 @@ async def test_frames_after_a_refusal_are_dropped(serving: Serving) -> None:
         answers = encode_answers([(1, b"x" * 9)])
         rig.server.send(0, [refusal, refusal, answers])
         rig.server.send(0, [answers])
-        rig.server.mark_restore_done(0)
+        rig.server.finish(0)
         assert await client.refusal() == ("protocol", "no")
         await rig.greeted()
 

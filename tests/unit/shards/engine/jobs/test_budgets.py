@@ -100,7 +100,7 @@ class Counted(Stage, trio.abc.Instrument):
     def both(self, op, *args, body=b""):
         """Sends a command to both maps at once, so that their groups' jobs meet in the same rounds."""
         for one, sequence in [(one, one.send(op, *args, body=body)) for one in self.maps]:
-            assert one.mark_restore_done(sequence).code == Code.OK
+            assert one.finish(sequence).code == Code.OK
 
     def until(self, holds):
         for _ in range(20_000):

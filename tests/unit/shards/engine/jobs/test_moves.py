@@ -42,7 +42,7 @@ def test_a_lock_and_those_who_wait_for_it_move_along() -> None:
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder, waiting = Locking(stage, slot), Locking(stage, slot)
-    token = holder.mark_restore_done(holder.acquire())
+    token = holder.finish(holder.acquire())
     assert token.code == Code.OK
     asked = waiting.acquire()
     stage.run(50)
@@ -53,14 +53,14 @@ def test_a_lock_and_those_who_wait_for_it_move_along() -> None:
     assert stage.owners(slot) == {B}
     assert asked not in waiting.answers
     assert holder.do(LockOp.RELEASE, int.from_bytes(token.result, "big")).code == Code.OK
-    assert waiting.mark_restore_done(asked).code == Code.OK
+    assert waiting.finish(asked).code == Code.OK
 
 
 def test_a_session_that_falls_silent_after_a_move_loses_its_lock_in_the_new_group() -> None:
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder = Locking(stage, slot, timeout_ms=3000)
-    holder.mark_restore_done(holder.acquire())
+    holder.finish(holder.acquire())
     stage.move(A, B, [slot])
     assert stage.owners(slot) == {B}
     assert holder.is_held()
@@ -72,7 +72,7 @@ def test_keepalives_renew_no_session_that_an_administrator_ended_before_its_slot
     stage = Stage()
     (slot,) = stage.slots_of(A, 1)
     holder = Locking(stage, slot, timeout_ms=3000)
-    holder.mark_restore_done(holder.acquire())
+    holder.finish(holder.acquire())
     assert stage.ask(A, encode_close(Close(holder.id, holder.number))).code == Code.OK
     stage.move(A, B, [slot])
     assert holder.is_held()
@@ -211,7 +211,7 @@ def test_a_move_ends_while_a_client_appends_rows_faster_than_they_are_copied(
         for _ in range(puts):
             keys.append(b"\x00%08d" % len(keys))
             filling.send(MapOp.PUT, keys[-1], body=keys[-1] * 4000)
-        filling.mark_restore_done(filling.sequence)
+        filling.finish(filling.sequence)
 
     append()
     stage.begin_move(A, B, [slot])
@@ -282,7 +282,7 @@ def test_a_move_survives_the_crash_of_a_leader_at_any_step(victim: GroupId) -> N
         stage.run(300)
         stage.start(node)
         for one, sequence in zip(counting, sequences, strict=True):
-            assert one.mark_restore_done(sequence).code == Code.OK
+            assert one.finish(sequence).code == Code.OK
             one.count += 1
         stage.finish_moves()
         for one in counting:

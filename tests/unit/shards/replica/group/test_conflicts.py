@@ -31,7 +31,7 @@ class Leader(Stage):
     def __init__(self, name="map", value=ONE):
         super().__init__(name)
         self.write = self.part(name, *(["SET"] if name == "value" else ["PUT", K]), body=value)
-        self.mark_restore_done, self.conflicts, self.count = self.prepare(self.write), Conflicts(), 0
+        self.finish, self.conflicts, self.count = self.prepare(self.write), Conflicts(), 0
         self.outbox = Outbox(1, 64)
 
     def put(self, key):
@@ -77,7 +77,7 @@ def test_waiting_commands_go_before_new_reservations_and_a_session_keeps_its_ord
     assert not leader.admits(leader.put(OTHER), leader.bob)
     assert leader.admits(leader.put(OTHER))
     assert leader.released() == []
-    leader.mark_restore_done()
+    leader.finish()
     assert leader.released() == [2, 3, 0]
 
 
@@ -95,7 +95,7 @@ def test_a_prepare_that_has_waited_for_long_reserves_nothing_unless_it_is_sent_a
     assert not leader.admits(leader.put(K), prepares=True)
     leader.outbox.counts.round_us += STALE_US + 1
     assert not leader.admits(leader.put(K), prepares=True)
-    leader.mark_restore_done()
+    leader.finish()
     assert leader.released() == [1]
 
 
@@ -104,7 +104,7 @@ def test_a_later_copy_of_a_waiting_command_replaces_it():
     carol = leader.group.client("carol")
     assert not leader.admits(leader.put(K), carol, sequence=1)
     assert leader.admits(leader.put(OTHER), carol, sequence=1)
-    leader.mark_restore_done()
+    leader.finish()
     assert (leader.released(), leader.conflicts.queues) == ([], {})
 
 
@@ -124,7 +124,7 @@ def test_waiting_commands_and_one_prepare_share_the_entry_of_finish():
     assert leader.next_entry() == []
     leader.queue_finish()
     entry = leader.next_entry()
-    leader.mark_restore_done()
+    leader.finish()
     assert leader.apply(entry) == {2: Code.OK, 0: Code.OK}
 
 
@@ -181,7 +181,7 @@ BY_REVISION = [
 @pytest.mark.parametrize(("name", "operation", "args", "body"), BY_REVISION)
 def test_prepares_with_outdated_revisions_fail_in_one_entry(name, operation, args, body):
     leader = Leader(name)
-    current = leader.mark_restore_done().revision
+    current = leader.finish().revision
     finish = leader.prepare(leader.write)
     for revision in (1, current, current, 1):
         assert not leader.admits(leader.part(name, operation, *args, revision, body=body), prepares=True)
@@ -197,7 +197,7 @@ def test_prepares_that_expect_another_value_or_none_fail_in_one_entry():
         step = leader.part("map", "COMPARE_AND_SET", K, 0, len(old), body=old + TWO)
         assert not leader.admits(step, prepares=True)
     assert not leader.admits(leader.part("map", "PUT", K, 0, 1, 0, body=TWO), prepares=True)
-    leader.mark_restore_done()
+    leader.finish()
     assert leader.codes() == {2: Code.CONDITION, 3: Code.CONDITION, 0: Code.OK}
 
 
@@ -206,7 +206,7 @@ def test_a_prepare_that_only_seems_outdated_is_still_too_old_after_a_long_wait()
     assert not leader.admits(leader.part("map", "REMOVE", K))
     assert not leader.admits(leader.part("map", "HAS_REVISION", K, 0), prepares=True)
     leader.outbox.counts.round_us += STALE_US + 1
-    leader.mark_restore_done()
+    leader.finish()
     assert (leader.released(), leader.conflicts.queues) == ([0], {})
 
 
@@ -218,7 +218,7 @@ def test_prepares_that_only_seem_outdated_count_towards_the_limit():
     assert not leader.admits(leader.part("map", "CLEAR"))
     for key in keys:
         assert not leader.admits(leader.part("map", "HAS_REVISION", key, 0), leader.bob, prepares=True)
-    leader.mark_restore_done()
+    leader.finish()
     leader.released()
     assert len(leader.group.applier.reserved_slots[SLOT].held) == SESSION_RESERVATIONS_MAX
 
