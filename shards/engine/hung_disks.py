@@ -1,8 +1,9 @@
 """Takes a node out of its groups while its disk hangs, and brings it back afterwards.
 
 Heartbeats need no disk, so they say nothing about it. The node therefore times how long its writes take to
-become durable. Its *lag* is the longest of the current wait and the last two. A node with a noticeable lag
-reports it to its peers, and they probe their own disks, which may be just as slow but idle.
+become durable. Its *lag* is the longest latency among the pending write and the two writes before it. A node
+with a noticeable lag reports it to its peers, and they probe their own disks, which may be just as slow but
+idle.
 
 After a wait of ``HUNG_MS``, the node *sidelines* each replica whose group has a quorum of other voters with
 much faster disks. A sidelined replica resigns, gets no ticks and drops all messages. To its group it looks
@@ -13,8 +14,9 @@ For example, the syncs of n1 stop, and n2 and n3 report no lag. After 2 s, n1 re
 others elect leaders at once. If n2 dies later, n1 rejoins: a slow majority is better than none. Otherwise it
 rejoins after two quick syncs in a row.
 
-A fixed limit would not work. When all disks are slow, all nodes would resign, and elections need syncs too.
-So the rule compares disks, and a group that depends on a slow disk gives its elections more time.
+A fixed latency limit alone would not work. When all disks are slow, all nodes would resign, and elections
+need syncs too. So the rule compares disks, and a group that depends on a slow disk gives its elections more
+time.
 
 A write that blocks the engine's own thread needs none of this: the node falls silent, and its peers replace
 it (``presence.py``).
@@ -38,10 +40,11 @@ from quorate.shards.replica.system.timing import Timing
 from quorate.shards.storage.store.store_writer import StoreWriter
 
 HUNG_MS: Final = 2000
-"""A disk hangs if a write waits this long, or two election timeouts if that is longer."""
+"""A disk counts as hung if a write waits this long. If two election timeouts are longer, they are the limit
+instead."""
 NOTICEABLE_MS: Final = 500
-"""A node reports its disk's lag only from this value on. While any node reports a lag, idle disks are probed
-at this interval."""
+"""A node reports its disk's lag only if the lag is at least this long. While any node reports a lag, idle
+disks are also probed at this interval."""
 SLOWDOWN_FACTOR: Final = 3
 """A replica is sidelined only if its disk is this many times slower than those of a quorum."""
 ELECTION_SYNCS: Final = 3
@@ -107,8 +110,9 @@ class HungDisks:
         *,
         peer_sidelined: Callable[[NodeId, bool], None],
     ) -> None:
-        """``present`` has this node and the peers that are up. ``peer_sidelined`` is called with a peer, and
-        with whether that peer has taken replicas out of their groups because its disk hangs."""
+        """``present`` contains this node and the peers that are up. ``peer_sidelined`` is a callback with two
+        arguments: a peer, and whether that peer has taken replicas out of their groups because its disk
+        hangs."""
         self._node: Final = context.node
         self._groups: Final = context.groups
         self._connected: Final = context.connected_peers
@@ -143,15 +147,16 @@ class HungDisks:
             self._writer.probe()
 
     def on_lag_report(self, node: NodeId, report: Message) -> None:
-        """Records a peer's report of its disk latency, and of whether it has sidelined replicas for that
-        reason. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORT_REPLICA`, which
-        marks such reports."""
+        """Records a peer's report of its disk latency, and of whether it has sidelined replicas because its
+        disk hangs. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORT_REPLICA`,
+        which marks such reports."""
         self._reports[node] = (int(report.hint), self._ran_ms)
         self._on_peer_sidelined(node, report.reject)
 
     def tick(self, elapsed_ms: int, timing: Timing) -> None:
-        """Measures the disk's lag. While any node's disk lags, it also reports the lag to peers and decides
-        which replicas to sideline, once per heartbeat interval."""
+        """Measures the disk's lag. While any node's disk lags, this method does two more things once per
+        heartbeat interval: it reports the lag to peers, and it decides which replicas to sideline (take out
+        of their groups)."""
         if not self._has_own_disk:
             return
         self._ran_ms += elapsed_ms
@@ -193,9 +198,10 @@ class HungDisks:
         }
 
     def _update_sidelining(self, lags: dict[NodeId, int], limit_ms: int) -> None:
-        """Sidelines each replica, or lets it rejoin its group. A replica is sidelined if the pending write
-        has waited for ``limit_ms``, and a quorum of peers has much faster disks; ``lags`` has each peer's
-        disk latency. To rejoin, the last two writes must be quick too, so that a slow disk does not flap."""
+        """Decides for each replica whether to sideline it (take it out of its group) or to let it rejoin. A
+        replica is sidelined if the pending write has waited for ``limit_ms``, and a quorum of peers has much
+        faster disks. ``lags`` has each peer's disk latency. A replica rejoins only when the last two writes
+        were quick too, so that a slow disk does not flap."""
         self.is_sidelined = False
         for driver in self._groups.all.values():
             own_lag_ms = self._timer.lag_ms if driver.is_sidelined else self._timer.wait_ms
@@ -235,9 +241,9 @@ class HungDisks:
 
 
 def _quorum_lag_ms(lags: dict[NodeId, int], driver: GroupDriver) -> int:
-    """Returns how long a commit in the group must wait for disks: the highest latency within the majority of
-    voters that has the fastest disks. ``lags`` has the disk latency of each usable node. Returns ``NEVER_MS``
-    if these nodes are no majority."""
+    """Returns how long a commit in the group must wait for disks. A commit needs only the fastest majority of
+    voters, so this is the highest disk latency in that majority. ``lags`` has the disk latency of each usable
+    node. Returns ``NEVER_MS`` if the usable nodes do not form a majority."""
     membership, nodes = driver.replica.membership, driver.leadership.nodes
     if not membership.incoming:  # A new replica, which knows no voters yet.
         return NEVER_MS

@@ -3,9 +3,9 @@
 A group confirms a lease only after a ReadIndex round. For a single keepalive, that round wakes three nodes
 twice. Keepalives that are handled together share the round's packets, across all groups.
 
-A client states the allowed delay in the frame's blob, and sends the frame that much earlier. So its lease
-never gets closer to expiry than it would with a prompt answer. The node treats the frame as if it had arrived
-later, which any network may cause. So the wait needs no clock that another node or the client agrees with.
+A client states the allowed delay in the frame's blob, and sends the frame earlier by that delay. So its lease
+never gets closer to expiry than it would with a prompt answer. The node treats the frame as if the network
+had delayed it. The wait therefore needs no synchronized clocks.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.router.wire.frames import split_patience
 from quorate.shards.replica.interfaces.surroundings import NEVER_MS
 
 WAITING_MAX: Final = 512
-"""The buffer is flushed at this many keepalives, to keep rounds short."""
+"""The buffer is flushed as soon as it holds this many keepalives, to keep engine rounds short."""
 
 
 class WaitingKeepalives:
@@ -41,7 +41,7 @@ class WaitingKeepalives:
         return True
 
     def take(self) -> list[tuple[int, bytes]]:
-        """Empties the buffer, and returns each keepalive's connection and payload. The payloads no longer
-        have the field by which the client allowed a delay, so they will not be buffered again."""
+        """Empties the buffer, and returns each keepalive's connection and payload. The client's allowed delay
+        has been removed from each payload, so the keepalive will not be buffered again."""
         frames, self._frames, self.due_ms = self._frames, [], NEVER_MS
         return frames

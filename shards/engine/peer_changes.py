@@ -24,8 +24,8 @@ _LOST: Final = encode_answer(Code.LOST, 0)
 
 
 class Greetings:
-    """Wakes the quiesced groups that this node leads, so that each announces its leader to a reconnected node
-    with a heartbeat.
+    """Announces leaders to a node that has reconnected. It wakes the quiesced groups that this node leads, so
+    that each sends that node a heartbeat.
 
     After a restart a node knows no leaders. If thousands of groups woke together, their heartbeats would
     arrive faster than the node can answer them. So only a limited number wake at once.
@@ -39,8 +39,7 @@ class Greetings:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no group still has to announce its leader to a reconnected node, or awaits that node's
-        reply."""
+        """Whether all leader announcements to reconnected nodes have been sent and answered."""
         return not self._waiting and not self._throttle.running
 
     def add(self, group: GroupId, node: NodeId) -> None:
@@ -48,8 +47,8 @@ class Greetings:
         self._waiting[group, node] = None
 
     def on_replica_closed(self, group: GroupId) -> None:
-        """Stops counting a group toward the limit of concurrent leader announcements, because its replica on
-        this node was destroyed."""
+        """Handles the destruction of this node's replica of a group. The group no longer counts toward the
+        limit of concurrent leader announcements."""
         self._throttle.running.pop(group, None)
 
     def round(self, now_ms: int) -> None:
@@ -134,8 +133,8 @@ class PeerChanges:
                     self.elections.add(driver)
 
     def on_peer_heard(self, node: NodeId) -> None:
-        """Handles a silent peer that is sending again. Groups that it still leads follow it again, and groups
-        that this node leads send it a heartbeat."""
+        """Handles a silent peer that has started to send again. If the peer still leads a group, the local
+        replica follows it again. If this node leads a group, it sends the peer a heartbeat."""
         self._forwarding.peer_heard(node)
         self.elections.on_nodes_changed()
         for driver in self._groups.all.values():

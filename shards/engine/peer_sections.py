@@ -97,9 +97,9 @@ class PeerSections:
     def _lacks_space_for(self, driver: GroupDriver, message: Message) -> bool:
         """Whether to drop a consensus message because this node's disk is short of space.
 
-        A request to take over the leadership is always dropped. Log entries are dropped in a severe shortage,
-        which is safe since the leader sends them again. But if this node leads the group, it accepts entries
-        of its own term: it cannot transfer the leadership before they are in its log.
+        During any shortage, a request to take over the leadership is dropped. Log entries are dropped in a
+        severe shortage, which is safe since the leader sends them again. But if this node leads the group, it
+        accepts entries of its own term: it cannot transfer the leadership before they are in its log.
         """
         if message.entries:
             is_own_term = driver.leads and message.term == driver.replica.term

@@ -1,11 +1,12 @@
-"""Tracks which peers are alive. Nodes watch one another, so that quiesced groups need not.
+"""Tracks which peers are alive. Failure detection runs between nodes, so quiesced groups need no heartbeats
+of their own.
 
-Each node tells its peers several times a second that it is alive, whatever its groups do. When a peer's
-connection is lost, when it has restarted, or when it is silent for an election timeout, the groups that it
-led wake and elect another leader.
+Each node tells its peers several times a second that it is alive, whatever its groups do. A peer counts as
+failed if its connection is lost, it has restarted, or it is silent for an election timeout. The groups that
+it led then wake and elect another leader.
 
-A node that is short of disk space says so after each sign of life. Leaders need that to refuse new data
-before a majority of a group can store nothing more.
+A node that is short of disk space says so after each sign of life. Leaders use these reports to refuse new
+data before the disks of a group's majority are completely full.
 """
 
 from __future__ import annotations
@@ -51,8 +52,8 @@ class Presence:
         self._unsent_ticks = 0
 
     def retime(self, config: Config) -> None:
-        """Sets a new election timeout and heartbeat interval. The time for which each peer has sent nothing
-        is counted from zero again."""
+        """Sets a new election timeout and heartbeat interval. Also resets the timers that measure how long
+        each peer has been silent."""
         self._config = config
         self._silent_ticks.update(dict.fromkeys(self._silent_ticks, 0))
 

@@ -1,4 +1,4 @@
-"""Answers lookups of partitioned primitives' names while the name's group has no leader.
+"""Answers name lookups for partitioned primitives while the group that owns the name has no leader.
 
 A replica without a leader may be stale, so its entry for a name is only a *hint*. But a partition in another
 group can prove the hint:
@@ -9,15 +9,15 @@ group can prove the hint:
 
 So the node asks the leaders of the hint's partitions, by linearizable reads that begin after the lookup has
 arrived. If one of them has its partition open, the name still belonged to that id at that read. The hint is
-then a linearizable answer. It has revision 0, since it tells nothing else about the group. It may lack the
-flag ``deleting``, which gives its client no more than a cached id does.
+then a linearizable answer. It has revision 0, since it tells nothing else about the group. It may wrongly
+lack the flag ``deleting``. That is harmless, because a client with a cached id would not see the flag either.
 
 Nothing proves that a name is missing, or that a pinned primitive still exists. These lookups are refused like
-all other requests, and so are those whose hint finds no open partition.
+all other requests, and so are lookups for which no open partition is found.
 
 One complication: after a refusal, a client sends all its requests to that group again, and ignores the
-answers to the earlier copies. With any other call waiting for the group, it would never see a proven answer.
-So the group's refusals wait for the proofs that are in progress.
+answers to the earlier copies. If any other call were waiting for the group, the client would never see a
+proven answer. So the group's refusals wait for the proofs that are in progress.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ from quorate.shards.replica.messages.outbox import Outbox
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
 PROOF_TIMEOUT_MS: Final = 1000
-"""How long the search for an open partition that confirms a name may take, at the default election timeout. A
-client waits 1.5 s for an answer."""
+"""The timeout for proving a catalog entry, that is, for finding an open partition of its primitive. The value
+applies at the default election timeout. It is below the 1.5 s that a client waits for an answer."""
 REFUSAL_DELAY_MS: Final = 50
-"""How long a group's refusals are delayed after a proven answer. That answer must reach the client first, and
-may still have to pass an access check."""
+"""After a lookup has been answered successfully, the refusals of other requests to the same group are delayed
+this long. The lookup's answer must reach the client first, and may still have to pass an access check."""
 PROOFS_MAX: Final = 256
 PROBES_MAX: Final = 16
 """``PROOFS_MAX`` limits the proofs in progress on a node. ``PROBES_MAX`` limits the unanswered reads of one
@@ -95,9 +95,9 @@ class _Batch:
 
 
 class ProvenLookups:
-    """Refuses requests for groups whose local replica reaches no leader. Lookups of a name are the exception:
-    they are answered from the local replica if a partition in another group proves that its entry is still
-    valid."""
+    """Refuses requests for groups whose local replica cannot reach a leader. Name lookups are the exception.
+    The local replica answers such a lookup if an open partition in another group proves that the local
+    catalog entry is still valid."""
 
     def __init__(
         self,
@@ -124,8 +124,8 @@ class ProvenLookups:
         return self.due_ms == _NEVER_MS
 
     def refuse(self, origin: Origin, driver: GroupDriver, record: bytes, refusal: bytes) -> None:
-        """Answers a request for the group of ``driver``, which reaches no leader. The answer is ``refusal``,
-        unless the request is a lookup that can be proven."""
+        """Answers a request to the group of ``driver``, whose leader is unreachable. The answer is
+        ``refusal``, unless the request is a name lookup whose local result another group can confirm."""
         is_lookup = _is_lookup(record)
         # Refuse this node's internal requests at once, except lookups, which it makes on behalf of its
         # clients.
@@ -146,7 +146,8 @@ class ProvenLookups:
             query = decode_query(record)
         except BadRecord:
             return None
-        # The lookup also asks for settings. These can change, so no partition proves them.
+        # A query with more arguments also asks for settings. Settings can change, so an open partition does
+        # not prove them.
         if len(query.args) != 2:
             return None
         code, _, result = decode_answer(driver.applier.query(query))
@@ -210,8 +211,8 @@ class ProvenLookups:
             slot = slot_of_partition(shard_map.salt, proof.primitive, partition)
             if shard_map.group(slot) == batch.group:
                 continue
-            # Probe with a catalog query, since in no release does that open a partition. A partition that is
-            # already open answers TYPE_MISMATCH.
+            # Probe with a catalog query, because no release opens a partition for such a query. A partition
+            # that is already open answers TYPE_MISMATCH.
             query = lookup_id_query(slot, shard_map.epoch(slot), proof.primitive.revision)
             probe = encode_query(query._replace(primitive=proof.primitive, partition=partition))
             self._last_number += 1
@@ -222,7 +223,7 @@ class ProvenLookups:
             self._end_proof(batch, proof, is_proven=False)
 
     def on_answer(self, origin: Origin, answer: bytes) -> None:
-        """Handles a partition's answer to whether it is open."""
+        """Handles the answer to a probe, a read that checks whether a partition is open."""
         probe = self._probes.pop(origin.request, None)
         if probe is None:
             return

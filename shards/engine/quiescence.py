@@ -3,8 +3,8 @@
 A group whose replicas all have the same log quiesces, see ``raftgroup/quiescence.py``. It gets no ticks and
 exchanges no heartbeats. Any message, request or deadline wakes it.
 
-Nodes watch one another instead, see ``presence.py``. A group may quiesce without the replicas on a lost node,
-if the others are a quorum. It wakes when that node returns.
+Failures are detected between nodes instead, see ``presence.py``. A group may quiesce without the replicas on
+a lost node, if the others are a quorum. It wakes when that node returns.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 KEPT_MS: Final = 30_000
-"""A quiesced group keeps its state in memory for this time after it was used."""
+"""A quiesced group keeps its state in memory for this long after its last use."""
 RELEASE_CHECKS_PER_TICK: Final = 1000
 """The maximum number of quiesced groups that one tick checks for state to free."""
 

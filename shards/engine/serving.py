@@ -182,9 +182,9 @@ class Serving:
         )
 
     def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
-        """Returns the functions that handle groups' answers to the requests that administration, watches and
-        access control send. Each key is a ``NodePart``: the number with which a component labels its
-        requests."""
+        """Returns the handlers for groups' answers. Administration, watches and access control each send
+        requests to groups, and each has one handler. The key is the component's ``NodePart``: the number with
+        which it labels its requests."""
         return {
             NodePart.ADMIN: self._admin.on_answer,
             NodePart.WATCHES: self.watches.on_answer,

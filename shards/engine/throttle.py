@@ -18,7 +18,7 @@ LIMIT_MAX: Final = 256
 """The upper bound of the adaptive limit on concurrent elections or leader announcements."""
 SLOW_MS: Final = 300
 """If a group's election or leader announcement takes longer than this, the limit halves. An election takes
-about eight rounds, so a round stays far shorter than the election timeout."""
+about eight engine rounds, so this threshold keeps each round far shorter than the election timeout."""
 LINGER_MS: Final = 500
 """A group stops counting toward the limit when it quiesces, or this long after its election or leader
 announcement has completed."""
@@ -39,8 +39,9 @@ class Ticket:
         """When the election or leader announcement completed; 0 until then."""
 
     def is_complete(self) -> bool:
-        """Whether the group's election or leader announcement is complete: the new leader has applied its
-        predecessors' entries, or the node that got the announcement has replied."""
+        """Whether the group's election or leader announcement is complete. An election is complete once the
+        new leader has applied its predecessors' entries. An announcement is complete once the addressed node
+        has replied."""
         driver = self.driver
         if self.node is not None:
             return driver.leadership.is_caught_up(self.node)

@@ -1,7 +1,8 @@
 """Decides when an engine's ticks are due, and which of them the node may sleep through.
 
-A tick is the unit of the groups' timeouts. While there are only heartbeats, a node that leads wakes up when
-it must send them, and other nodes when they expect them. The ticks in between are then handled together.
+A tick is the unit of the groups' timeouts. An idle node has nothing to do but heartbeats. If it leads a
+group, it wakes up only to send them. Otherwise it wakes up when it expects them. The ticks in between are
+then handled together.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ class Ticks:
         self._skipped = 0
         """How many of the next ticks the node sleeps through."""
         self.number = 0
-        """The number of the next tick. All groups led here send heartbeats at the same ticks, in one section
-        for each peer."""
+        """The number of the next tick. All groups that this node leads send their heartbeats at the same tick
+        numbers, so each peer gets them in one section."""
         self.has_new_ticks = False
         """Whether a tick has passed since :meth:`plan_sleep`."""
 
@@ -47,8 +48,9 @@ class Ticks:
 
     def plan_sleep(self, *, is_idle: bool, leads: bool) -> None:
         """Decides how many ticks the node may sleep through. Call it after the round that handled the last
-        ticks. ``is_idle``: there is nothing to do but heartbeats. ``leads``: this node leads a group, and
-        must wake to send heartbeats; otherwise it wakes only if expected heartbeats do not arrive."""
+        ticks. ``is_idle`` says that there is nothing to do but heartbeats. ``leads`` says that this node
+        leads a group, and so must wake to send heartbeats. A node that leads no group wakes only if expected
+        heartbeats do not arrive."""
         self.has_new_ticks = False
         self._skipped = 0
         if is_idle:

@@ -1,5 +1,5 @@
-"""Determines from all nodes' statuses which groups have a leader, and which would survive the loss of a host
-now."""
+"""Determines from all nodes' statuses which groups have a leader. Also determines which groups would survive
+if a host failed now."""
 
 from __future__ import annotations
 
@@ -53,7 +53,8 @@ def judge_copies(
         for group in leaderless
         if cluster is None or group in replicas
     )
-    # The leader of group 0 answers only with a majority. Its other replicas include learners.
+    # Skip group 0, whose list of replicas includes learners. Its leader has answered, which proves that it
+    # has a majority.
     have_majorities = (
         cluster is not None
         and bool(replicas)
@@ -81,9 +82,9 @@ def judge_copies(
 def _without_absent_learners(
     replicas: Mapping[int, Sequence[int]], cluster: Cluster | None
 ) -> Mapping[int, Sequence[int]]:
-    """Returns ``replicas``, which maps each group to its nodes, without the learners of group 0 that are
-    marked absent after a long downtime. Such a node stays a learner so that it can return, but no majority
-    depends on it."""
+    """Returns a copy of ``replicas``, which maps each group to its nodes. The copy omits the learners of
+    group 0 that are marked absent after a long downtime. Such a node stays a learner so that it can return,
+    but no majority depends on it."""
     if cluster is None or SYSTEM_GROUP not in replicas:
         return replicas
     absent = cluster.get("absent", ())
@@ -109,7 +110,7 @@ def check_leaders(
 
 def collect_links(statuses: Statuses) -> dict[tuple[int, int], bool]:
     """Maps each pair (node, peer) to whether the node reports a connection to the peer. Only nodes that have
-    answered appear as the first item."""
+    sent a status appear as ``node``."""
     return {
         (node, peer["node"]): peer["connected"]
         for node, status in statuses.items()
@@ -160,7 +161,7 @@ def _find_lagging_replicas(
 
 
 def _collect_misplaced(statuses: Statuses) -> dict[str, list[int]]:
-    """Returns, for each placement rule, the groups whose leaders report that they break it."""
+    """Maps each placement rule to the groups that break it, as reported by the groups' leaders."""
     by_rule: dict[str, set[int]] = {}
     for status in statuses.values():
         for rule, groups in status.get("misplaced", {}).items():

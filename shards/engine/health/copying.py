@@ -56,8 +56,8 @@ def describe_snapshots(nodes: Sequence[NodeRow]) -> list[Reason]:
 
 
 def find_disk_space_problems(nodes: Sequence[NodeRow], cluster: Cluster | None) -> list[Reason]:
-    """Returns a finding for each host whose lack of disk space keeps a snapshot or slot move from
-    starting."""
+    """Returns a finding for each host where a snapshot or slot move cannot start because disk space is
+    short."""
     needed_bytes: dict[str, int] = {}
     wanted_bytes: dict[str, int] = {}
     for node in nodes:  # The processes of a host usually share its disk.

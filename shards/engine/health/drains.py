@@ -9,8 +9,8 @@ from quorate.shards.replica.system.hosts import host_of_node
 
 
 def find_slow_node_names(cluster: Cluster | None) -> set[str]:
-    """Returns the names of the nodes that the balancer finds slow now, or that it still keeps from leading
-    because they were slow."""
+    """Returns the names of the nodes that the balancer considers slow. This includes nodes that were slow
+    earlier, and that the balancer still bars from leading groups."""
     nodes = [] if cluster is None else cluster["nodes"]
     return {node["name"] for node in nodes if node.get("slow") or node.get("drained") == SLOW}
 

@@ -23,7 +23,8 @@ class Rule:
     COPIES: Final = "copies"
     """A group has as many voters as the cluster wants, or one on each host."""
     ZONES: Final = "zones"
-    """No zone has two voters more than another zone with a free host."""
+    """Voters are spread evenly over zones. The rule is broken if one zone has at least two voters more than
+    another zone, and that other zone has a free host."""
 
 
 class NodeRow(NodeLoad):
@@ -74,10 +75,10 @@ class Copies(NamedTuple):
     incomplete: Sequence[int] = ()
     """The groups that might become unavailable if one host stops now."""
     is_stuck: bool = False
-    """Whether a group cannot elect a leader until a node returns."""
+    """Whether some group lacks a majority, and so cannot elect a leader until a node that is down returns."""
     behind: Mapping[str, Sequence[int]] = MappingProxyType({})
-    """For each node's name: the groups in which its replica has made no progress for several election
-    timeouts."""
+    """Maps each node's name to the groups in which that node's replica is stuck: it has made no progress for
+    several election timeouts."""
     have_majorities: bool = False
     """Whether every group is known to have a majority on connected nodes."""
     catching_up: Mapping[str, Sequence[int]] = MappingProxyType({})

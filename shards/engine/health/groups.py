@@ -51,8 +51,8 @@ def find_group_problems(
 
 def find_stuck_replicas(nodes: Sequence[NodeRow], behind: Mapping[str, Sequence[int]]) -> list[Reason]:
     """Returns a warning for each node whose replicas are not catching up. ``behind`` maps nodes' names to the
-    affected groups. A node is skipped if the cause is already known: it reports a problem or a lack of
-    room, or another node cannot reach it."""
+    affected groups. The function skips a node if the cause is already known: the node reports a problem or a
+    lack of disk space, or another node cannot reach it."""
     return [
         Reason(
             "warning",

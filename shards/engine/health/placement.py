@@ -48,8 +48,8 @@ def find_hosts_without_zone(nodes: Sequence[ClusterMember]) -> list[Reason]:
 
 
 def find_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
-    """Reports pods that run on the same Kubernetes host. The finding raises no alert, because there may be no
-    other host for them."""
+    """Reports pods that run on the same Kubernetes host. The finding raises no alert, because Kubernetes may
+    have no other host for these pods."""
     pods_by_host: dict[str, set[str]] = {}
     for node in nodes:
         host = node["labels"].get(KUBERNETES_HOST)
@@ -68,8 +68,8 @@ def find_shared_hosts(nodes: Sequence[ClusterMember]) -> list[Reason]:
 
 
 def describe_critical_zones(cluster: Cluster) -> list[Reason]:
-    """Reports the zones whose loss some group would not survive. That may be intended, so the finding raises
-    no alert."""
+    """Reports each zone whose loss would make some group unavailable. The operator may intend that, so the
+    finding raises no alert."""
     zones = cluster.get("critical_zones")
     if not zones:
         return []
@@ -101,9 +101,9 @@ def describe_absent_nodes(cluster: Cluster) -> list[Reason]:
 
 
 def find_unreplaced_nodes(cluster: Cluster, leaderless: Sequence[int]) -> list[Reason]:
-    """Returns health findings about nodes that are marked as lost or are being removed, and whose replicas
-    no other node can take. Also reports if groups have too few replicas as a result. ``leaderless`` lists the
-    groups without a leader, which cannot replace any replica."""
+    """Returns health findings about lost or leaving nodes whose replicas cannot move, because no other node
+    can take them. Also reports if groups have too few replicas as a result. ``leaderless`` lists the groups
+    without a leader; such groups cannot replace any replica."""
     if leaderless:  # Groups without a majority cannot replace replicas.
         return [
             Reason(

@@ -1,8 +1,9 @@
 """Distinguishes a replica that lags briefly from a replica that is stuck.
 
-A single poll cannot do that, since both lack a few entries. So by a later poll, each replica must have
-applied what its group had committed at an earlier poll. A replica that has not is *late*. It is *stuck* only
-if it also gets no data: a large copy takes minutes, and a replica may wait behind the copies of other groups.
+In a single poll of the nodes' statuses the two look alike: both lack a few entries. So this module remembers
+each group's commit index, and checks in later polls whether each replica has applied it. A replica that fails
+this check is *late*. A late replica is *stuck* only if it also receives no data: a large copy takes minutes,
+and a replica may wait behind the copies of other groups.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ class ReplicaProgress:
 
     def __init__(self) -> None:
         self._lags: dict[tuple[int, int], _Lag] = {}
-        """For each lagging replica, by (node, group): the commit index that it must reach, and since when."""
+        """For each lagging replica, keyed by (node, group): the commit index that the replica must reach, and
+        the time since which it has been behind that index."""
         self._first_poll_s: float | None = None
         self._copy_fingerprints: Final[dict[int, object]] = {}
 
@@ -68,14 +70,14 @@ class ReplicaProgress:
 
     @property
     def unproven_groups(self) -> list[int]:
-        """The groups that are not yet known to be caught up: one of their replicas has not applied all
-        entries that were committed when this object first got the nodes' statuses."""
+        """The groups that are not yet known to be caught up. In each of them, some replica has not yet
+        applied the commit index that the first status poll reported."""
         return sorted({group for _, group in self.unproven_replicas})
 
     @property
     def unproven_replicas(self) -> list[tuple[int, int]]:
-        """The (node, group) of each replica that has not yet applied all entries that were committed when
-        this object first got the nodes' statuses."""
+        """The (node, group) of each replica that has not yet applied the commit index that the first status
+        poll reported for its group."""
         return [replica for replica, lag in self._lags.items() if lag.since_s == self._first_poll_s]
 
     def find_late_groups(self, now_s: float, election_s: float | None) -> set[int]:

@@ -60,8 +60,8 @@ class Frame(TypedDict):
 def build_frame(
     nodes: Sequence[Node], statuses: Statuses, before: Statuses | None, elapsed_s: float
 ) -> Frame:
-    """Builds one refresh of ``quorate top`` from the nodes' ``statuses``. Rates are computed against the
-    statuses ``before``, which are ``elapsed_s`` older."""
+    """Builds one refresh of ``quorate top`` from the nodes' ``statuses``. To compute rates, it compares them
+    with ``before``, the statuses from ``elapsed_s`` seconds earlier."""
     database = database_of(statuses)
     nodes = apply_process_name(nodes, database)
     groups = _build_group_rows(nodes, statuses, before, elapsed_s)
@@ -173,8 +173,8 @@ def _build_group_rows(
 
 
 def _count_reads_since(before: Statuses, current: Statuses) -> dict[int, int]:
-    """Returns each group's number of reads between two polls, summed over the replicas that reported a count
-    in both."""
+    """Returns the number of reads that each group served between two polls. The sum includes only the
+    replicas that reported a read count in both polls."""
     earlier_reads = {
         (node, replica["group"]): replica["reads"]
         for node, status in before.items()

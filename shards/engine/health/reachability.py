@@ -37,8 +37,8 @@ def find_broken_links(own_name: str, nodes: Sequence[NodeRow]) -> list[Reason]:
     findings: dict[frozenset[str], Reason] = {}
     tls_failures = [pair for pair, cause in causes.items() if _TLS_ERROR.search(cause)]
     for reporter, other in (*tls_failures, *causes, *missing_links):
-        # Skip a node's link to itself: a node that has taken a lost node's name dials that name while it
-        # replays the log.
+        # Skip a node's link to itself. Such a link appears when a new node has taken a lost node's name:
+        # while the new node replays the log, it dials that name.
         if reporter != other and {reporter, other} <= running:
             remedy = _FIX_TLS if (reporter, other) in tls_failures else "Repair the network between them"
             advice = f"{remedy}, and stop no node until then."
@@ -84,8 +84,8 @@ def find_unresponsive_nodes(
         for node in nodes
         if node["name"] in down_names and not _is_reached_only_by_others(node, own_name)
     ]
-    # Skip nodes whose name a new node has taken, since they can never start again. Recognize them by name,
-    # because only the leader of group 0 reports which nodes are lost.
+    # Skip a node if a new node has taken its name, since the old node can never start again. Recognize such
+    # nodes by their names, because only the leader of group 0 reports which nodes are lost.
     names = {node["name"] for node in nodes}
     renamed = {node["name"] for node in nodes if has_lost_its_name(node)}
     down_names = [name for name in down_names if name not in renamed or name.rpartition(".")[0] not in names]

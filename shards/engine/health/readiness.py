@@ -37,7 +37,8 @@ def is_unfit(answer: NodeObservation) -> bool:
 
 
 def lacks_quorum(state: ClusterState, group: GroupId, node: NodeId, peers: Container[NodeId]) -> bool:
-    """Whether ``node`` and the ``peers`` that it reaches have no majority of a group's voters."""
+    """Whether the group has no reachable majority. The reachable nodes are ``node`` itself and its connected
+    ``peers``."""
     voters = [
         replica.node for replica in state.placements.get(group, ()) if replica.role != ReplicaRole.LEARNER
     ]
@@ -47,8 +48,9 @@ def lacks_quorum(state: ClusterState, group: GroupId, node: NodeId, peers: Conta
 
 
 def find_groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
-    """If the host of ``node`` replaces a lost node, returns the groups whose replica on the lost node has not
-    been replaced yet. They could lose their quorum if another node stopped."""
+    """Returns the groups that still have a replica on a lost node which the host of ``node`` is replacing.
+    These groups could lose their quorum if another node stopped. The list is empty if the host replaces no
+    node."""
     nodes = state.shard_map.nodes
     if node not in state.members or state.members[node].state != NodeState.ACTIVE:
         return []
@@ -67,8 +69,9 @@ def find_groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
     for group, replicas in state.placements.items():
         voters = {replica.node for replica in replicas if replica.role != ReplicaRole.LEARNER}
         is_changing = any(replica.role == ReplicaRole.LEAVING for replica in replicas)
-        # Waiting would never end without a majority to copy from, or for a second replica on this host.
-        # The replaced host had one vote, even if its replica was just moving between two of its nodes.
+        # Leave a group out if its replacement could never finish: the group has no majority to copy from, or
+        # it would need a second replica on this host. The replaced host counts as one vote, even if its
+        # replica was moving between two of its nodes.
         has_majority = len(voters - lost - local_nodes) > len(voters & (lost - replaced)) + 1
         if voters & replaced and has_majority and (is_changing or not voters & local_nodes):
             groups.append(group)

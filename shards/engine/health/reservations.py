@@ -23,9 +23,9 @@ WARNINGS_MAX: Final = 16
 def count_stuck_reservations(
     drivers: Iterable[GroupDriver], shard_map: ShardMap | None
 ) -> dict[GroupId, dict[GroupId, int]]:
-    """Counts stuck transaction reservations, by the group that decides the transaction, and then by the group
-    that holds the reserved data. Only groups that this node leads are counted, since a follower may not have
-    applied a reservation's end yet."""
+    """Counts stuck transaction reservations. The result's outer key is the group that decides the
+    transaction, and its inner key is the group that holds the reserved data. Only groups that this node leads
+    are counted, since a follower may not have applied a reservation's end yet."""
     counts_by_decider: dict[GroupId, dict[GroupId, int]] = {}
     for driver in drivers:
         applier = driver.applying.opened
@@ -44,7 +44,8 @@ def count_stuck_reservations(
 
 
 def build_reservation_warnings(drivers: Iterable[GroupDriver], shard_map: ShardMap) -> list[str]:
-    """Returns a warning for each group whose decision stuck transaction reservations are waiting for."""
+    """Returns a warning for each group that holds up stuck reservations, because it has not yet decided their
+    transactions."""
     stuck = count_stuck_reservations(drivers, shard_map)
     warnings = []
     for decider in sorted(stuck)[:WARNINGS_MAX]:

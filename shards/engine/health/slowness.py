@@ -9,13 +9,13 @@ from typing import Any, Final
 from quorate.shards.engine.health.wording import Reason
 
 SLOW_S: Final = 60.0
-"""For how long slow calls count against the node that served them."""
+"""The health check considers the slow calls of this many past seconds."""
 SLOW_MS_MIN: Final = 250
 """Calls that are faster than this never make a node count as slow, even if the node logs them as slow
 calls."""
 SLOW_SECONDS_MIN: Final = 3
-"""A node is reported only if it had slow calls in at least this many different seconds within ``SLOW_S``. So
-a single pause is ignored."""
+"""A node is reported as slow only if its slow calls are spread over at least this many different seconds
+within ``SLOW_S``. A single pause therefore causes no report."""
 _OVERLOADED: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
     "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that host."),

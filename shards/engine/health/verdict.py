@@ -112,9 +112,8 @@ def collect_findings(
 def _explain_not_ready(
     own_name: str, nodes: Sequence[NodeRow], groups: Sequence[GroupLoad], copies: Copies
 ) -> list[Reason]:
-    """Returns health findings for the case that ``quorate status`` fails although there is no warning. They
-    say that the node named ``own_name``, which answers the command, is not ready, or that replicas are still
-    catching up or moving."""
+    """Returns health findings that explain why ``quorate status`` fails although there is no warning. Either
+    the answering node, ``own_name``, is not ready, or replicas are still catching up or moving."""
     if any(node["name"] == own_name and not node["ready"] for node in nodes):
         advice = "It may be starting, or cut off from other nodes: ask another."
         return [Reason("warning", "The node that answers is not ready.", advice, "nodes")]

@@ -1,8 +1,8 @@
 """Explains why a command is still waiting: names the node that holds it up, and the remedy.
 
-A command that cannot finish, and ``status --replicas`` when it fails, both print :func:`explain_wait`. Faults
-come first, worded as in ``status``. Then come the snapshots and slot moves with their progress, and the nodes
-whose replicas are still catching up.
+A command that cannot finish prints the result of :func:`explain_wait`. So does ``status --replicas`` when it
+fails. Faults come first, worded as in ``status``. Then come the snapshots and slot moves with their progress,
+and the nodes whose replicas are still catching up.
 """
 
 from __future__ import annotations
@@ -63,7 +63,8 @@ def describe_catching_up(
 
 def find_lost_voters(cluster: Cluster) -> list[Reason]:
     """Returns a warning for each lost node that still counts as a voter of group 0, although its other
-    replicas have moved. No host can take over that vote, because each remaining host already has one."""
+    replicas have moved. No host can take over that vote, because each remaining host already has a voter of
+    group 0."""
     active_nodes = [node for node in cluster["nodes"] if node["state"] == "active"]
     voting_hosts = {host_of_node(node["name"]) for node in active_nodes if node.get("votes", False)}
     if any(host_of_node(node["name"]) not in voting_hosts for node in active_nodes):

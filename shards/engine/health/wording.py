@@ -21,8 +21,8 @@ class Reason(NamedTuple):
     """A finding about the cluster's health, in words for an operator."""
 
     weight: str
-    """``bad``: calls wait or fail. ``warning``: the next failure may have that effect. ``info``: it needs no
-    action."""
+    """The severity. ``bad`` means that calls wait or fail. ``warning`` means that one more failure may make
+    calls wait or fail. ``info`` needs no action."""
     text: str
     more: str = ""
     """The consequence of the finding, or advice on what to do about it."""
@@ -34,7 +34,7 @@ class Reason(NamedTuple):
     """Whether this problem can keep a command waiting. The finding must then name the node and the remedy;
     see ``waits.py``."""
     figures: str = ""
-    """A sentence that consists of measurements. Metrics omit it."""
+    """An extra sentence with measurements, such as the progress of a copy. Metrics omit this sentence."""
 
     @property
     def details(self) -> str:

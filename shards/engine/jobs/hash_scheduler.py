@@ -1,4 +1,4 @@
-"""Decides which replica of a node hashes the next slice of its state.
+"""Schedules the hashing of replicas' states. It decides which replica on this node hashes its next slice.
 
 Hashes that a client waits for come first. They advance by one slice in each round, so that other work can run
 in between. Hashes for the leaders' background comparisons are rate-limited.

@@ -1,19 +1,20 @@
 """Moves leaderships between nodes: back to their preferred nodes after failures, and away before a planned
 stop.
 
-Each group prefers the first voter of its placement, which spreads leaders evenly. Another leader hands over
-once the preferred node has been up for some seconds and its replica is nearly up to date. A node hands over
-one group a second, or a 64th of its groups if that is more, and none to a node that is receiving a snapshot.
-A group whose leadership does not stay where it was moved waits longer each time. A new leader keeps the group
-for two intervals, so that an administrator who has moved the leadership sees it arrive.
+Each group prefers the first voter of its placement, which spreads leaders evenly. If another node leads, it
+hands the group over once the preferred node has been up for some seconds and has a nearly up-to-date replica.
+A node hands over one group a second, or a 64th of its groups if that is more. It hands no group to a node
+that is receiving a snapshot. If a group's leadership keeps coming back, the wait before each new transfer
+grows. A new leader keeps the group for two intervals, so that an administrator who has moved the leadership
+sees it arrive.
 
 While the balancer is paused, leaderships stay where they are, except in the following cases.
 
 A node that is being removed is never the preferred node. It hands over several groups a second, to any other
-voter. So does a node whose disk is full. A node with a cut link hands over to better connected nodes. A
-drained node hands over to nodes that would keep the group, and other nodes choose it last. If the balancer
-rather than an administrator has drained it, it hands nothing over during a pause. With NOPaxos, all these
-nodes also lose the role of sequencer (``sequencers.py``).
+voter. A node whose disk is full does the same. A node with a cut link hands over to better connected nodes. A
+drained node hands over to nodes that would not pass the group on. Other nodes choose a drained node last as a
+target. A node that the balancer has drained, unlike one that an administrator has drained, hands nothing over
+during a pause. With NOPaxos, all these nodes also lose the role of sequencer (``sequencers.py``).
 
 Before a planned stop, ``Driver.hand_over`` (``shards/node/driver.py``) calls :meth:`LeaderBalancer.leave`,
 and waits until no group is left to hand over, at most for ``HAND_OVER_S``. Rounds continue meanwhile. Peers
@@ -42,11 +43,12 @@ _CUT_REPORT_VALID_MS: Final = 15_000
 has over a hundred peers."""
 _KEPT_INTERVALS: Final = 2
 GROUPS_DIVISOR: Final = 64
-"""In one interval, a node hands over up to its number of groups divided by this value, or one group if that
-is more."""
+"""Limits the rate of leadership transfers. In one interval, a node hands over at most its number of groups
+divided by this value. The limit is never below one group."""
 _ALL_GROUPS_PASSES: Final = 10
 LEAVING_TRANSFERS: Final = 16
-"""A node that must give up all its leaderships may hand over at least this many groups in one interval."""
+"""The lowest per-interval limit on leadership transfers for a node that must give up all its leaderships. A
+node with very many groups gets a higher limit."""
 
 
 class LeaderBalancer:
@@ -66,16 +68,17 @@ class LeaderBalancer:
         self._now_ms = self._next_ms = 0
         self._pass_number = 0
         self._misplaced_leaderships: dict[GroupId, tuple[int, int]] = {}
-        """The groups that this node leads but that probably prefer another leader. Each has its term, and the
-        number of the balancing pass that first found the group in that term."""
+        """The groups that this node leads although another node is probably their preferred leader. The value
+        is the group's term, and the number of the balancing pass that first noticed the group in that
+        term."""
         self._up_since: dict[NodeId, tuple[bytes, int]] = {}
         """The boot id of each peer, and since when it has been up."""
         self._transfers: dict[GroupId, tuple[int, int]] = {}
         """For each group: the time at which this node last handed it over, and the number of its recent
         handovers."""
         self.better_connected: frozenset[NodeId] = frozenset()
-        """The better connected peers: each reaches every node that this node reaches, and more. If there are
-        any, this node hands its leaderships to them."""
+        """The peers that are better connected than this node. Such a peer reaches every node that this node
+        reaches, plus at least one more. This node hands its leaderships to these peers."""
         self._cut_until_ms: Final[dict[NodeId, int]] = {}
         self._drained: dict[NodeId, str] = {}
         self._drain_attempts: Final[dict[GroupId, tuple[int, int, int]]] = {}
@@ -151,8 +154,8 @@ class LeaderBalancer:
         return cluster is not None and ordering_of(cluster) == NOPAXOS
 
     def _avoid_sequencers(self) -> None:
-        """Keeps nodes that should not lead, for example because they are drained or their disks are full,
-        from becoming sequencers."""
+        """Prevents unfit nodes from becoming NOPaxos sequencers. A node is unfit if it should not lead, for
+        example because it is drained or its disk is full."""
         cluster = self._cluster.state
         if cluster is not None and self._has_sequencers:
             unfit_nodes = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
@@ -277,9 +280,9 @@ class LeaderBalancer:
                 transfers_left -= 1
 
     def _would_keep(self, now_ms: int, node: NodeId) -> bool:
-        """Whether the peer ``node`` would keep a leadership that it is given, rather than pass it on. It
-        would not if it lacks disk space, has a broken network link, is leaving the cluster, or is drained
-        (marked not to lead)."""
+        """Whether the peer ``node`` would keep a leadership that it is given, rather than pass it on. A peer
+        passes leaderships on if it lacks disk space, has a broken network link, is leaving the cluster, or is
+        drained (marked not to lead)."""
         is_unfit = node in self._disk.peer_shortages or now_ms < self._cut_until_ms.get(node, 0)
         return not is_unfit and not self._rank_as_target(node)
 
@@ -306,7 +309,7 @@ class LeaderBalancer:
         return False
 
     def _list_successors(self, driver: GroupDriver) -> list[NodeId]:
-        """Returns the connected nodes that have another voter of the group, in placement order. Nodes that
+        """Returns the connected peers that have a voting replica of the group, in placement order. Nodes that
         are drained or leaving the cluster come last. Nodes with full disks are left out: they would ignore
         the transfer, and the group's writes would wait until it times out."""
         voters = driver.replica.membership.incoming

@@ -1,8 +1,9 @@
 """Determines the feature level for log entries that do not carry a level themselves.
 
-A replica applies such entries at the cluster's level. But this node may learn of a new level later than the
-leader that logs the first command which needs it. So before a replica refuses such a command, the node asks
-the leader of group 0, and waits until its own replica of group 0 has applied as much.
+A replica applies such entries at the cluster's level. But a leader may log a command that needs a new level
+before this node has learned of that level. So before a replica refuses such a command, the node asks the
+leader of group 0 for its revision. The node then waits until its own replica of group 0 has reached that
+revision.
 """
 
 from __future__ import annotations
@@ -32,17 +33,17 @@ class LevelChecks:
         self._send_request: Final = send_request
         self._last_number = 0
         self._sent: dict[int, tuple[GroupId, Index]] = {}
-        """The unanswered queries, by request number: the waiting group, and the index of its last entry that
-        was committed before the query."""
+        """The queries in flight, by request number. Each value has the waiting group, and the index of the
+        last entry that the group had committed when the query was sent."""
         self._awaiting_revision: list[tuple[GroupId, Index, int]] = []
         """The answered queries: the group and index as in ``_sent``, and the revision that this node's
         replica of group 0 must reach before the group continues."""
         self._unsent: list[GroupId] = []
 
     def take(self, driver: GroupDriver) -> None:
-        """Starts confirming the cluster's feature level, for a replica whose next log entry needs a higher
-        level than this node knows of. It asks the leader of group 0 for its revision. Once the local replica
-        of group 0 has reached that revision, this node's knowledge of the level is current."""
+        """Starts confirming the cluster's feature level. Call it when a replica's next log entry needs a
+        higher level than this node knows of. This method asks the leader of group 0 for its revision. Once
+        the local replica of group 0 has reached that revision, this node knows the current level."""
         driver.applying.needs_level_check = False
         self._last_number += 1
         self._sent[self._last_number] = driver.group, driver.applying.last_queued_index

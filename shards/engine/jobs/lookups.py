@@ -30,7 +30,7 @@ class PartitionLookups:
         the reason for the failure."""
         self._in_flight: dict[int, tuple[GroupId, PartitionLookup, int]] = {}
         """The unanswered catalog lookups by request number, each with its group and its consistency level.
-        Every lookup gets an answer, even if that only says that the outcome is unknown."""
+        Every lookup gets an answer, although the answer may only be "outcome unknown"."""
         self._last_number = 0
 
     def take(self, driver: GroupDriver) -> None:
@@ -67,7 +67,8 @@ class PartitionLookups:
         group, lookup, consistency = pending
         driver = self._groups.all.get(group)
         if driver is None or not driver.leads or driver.intake.openings.get_lookup(lookup.place) != lookup:
-            return  # The leadership was lost meanwhile. If regained, another lookup may be running.
+            # This node has lost the leadership since. If it leads again, a newer lookup may be running.
+            return
         code, _, result = decode_answer(answer)
         shard_map, is_current = self._cluster.shard_map, consistency == Read.LINEARIZABLE
         if code == Code.OK:

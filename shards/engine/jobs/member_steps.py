@@ -14,14 +14,14 @@ from quorate.shards.replica.system.state import PlacedReplica, ReplicaRole
 
 
 def list_ids_with_role(placement: Iterable[PlacedReplica], role: int) -> tuple[ReplicaId, ...]:
-    """Returns the ids of the replicas that have ``role`` (voter, learner or leaving) in the placement
-    ``placement``, in the placement's order."""
+    """Returns the ids of the replicas in ``placement`` that have ``role`` (voter, learner or leaving), in
+    their original order."""
     return tuple(replica.replica for replica in placement if replica.role == role)
 
 
 def matches_placement(membership: Membership, placement: Sequence[PlacedReplica]) -> bool:
-    """Whether a group's actual ``membership`` has exactly the voters and learners that its placement
-    ``placement`` asks for. Replicas that the placement marks for removal must no longer be members."""
+    """Whether a group's actual ``membership`` has exactly the voters and learners that ``placement`` asks
+    for. Replicas that the placement marks for removal must no longer be members."""
     if membership.outgoing:
         return False
     voters, learners = (
@@ -34,12 +34,12 @@ def matches_placement(membership: Membership, placement: Sequence[PlacedReplica]
 def next_membership(
     membership: Membership, placement: Sequence[PlacedReplica], caught_up: Container[ReplicaId]
 ) -> Membership | None:
-    """Returns the next membership that a group's leader should propose in order to reach the placement
-    ``placement``, or None if there is nothing to do for now.
+    """Returns the next membership that a group's leader should propose in order to reach ``placement``.
+    Returns None if there is nothing to do for now.
 
     ``caught_up`` has the replicas that are connected and lack few entries, the leader included. The voters
-    change only once it includes every added voter, and a majority of the future voters. Otherwise the group
-    could not commit anything after the change.
+    change only once all added voters, and a majority of the future voters, are in ``caught_up``. Otherwise
+    the group could not commit anything after the change.
     """
     if membership.outgoing:
         return None  # The leader leaves a joint membership by itself.

@@ -1,7 +1,7 @@
 """Runs the slot moves whose source group this node leads.
 
-Group 0's state lists all moves. The node compares that list with the groups that it leads, and with the slots
-that are frozen there, whenever one of them changes and at every tick.
+Group 0's state lists all moves. The node compares that list with the groups that it leads, and with their
+frozen slots. It does so at every tick, and whenever the list or these groups change.
 """
 
 from __future__ import annotations
@@ -60,9 +60,9 @@ class Moves:
         return [move.describe() for move in self._running.values()]
 
     def on_group_changed(self, driver: GroupDriver) -> None:
-        """Schedules a check for slot moves to start or resume, and releases requests that waited for a
-        finished move. Call it when a replica was opened, has applied a step of a move, or leads a group with
-        slots that are frozen (paused for a move)."""
+        """Schedules a check for slot moves to start or resume. Also releases the requests that were waiting
+        for a move that has finished. Call it in three cases: a replica was opened, it has applied a step of a
+        move, or it leads a group with slots that are frozen (paused for a move)."""
         driver.applying.has_applied_move = False
         if driver.applying.opened is not None and driver.applier.slots.frozen:
             self._frozen[driver.group] = None
@@ -141,7 +141,7 @@ class Moves:
             move.on_state_changed(now_ms, state)
 
     def _resume_frozen(self, state: ClusterState, driver: GroupDriver) -> None:
-        """Resumes the slot moves for which an earlier leader of the group has frozen (paused) slots. That
+        """Resumes the slot moves whose slots an earlier leader of the group has frozen (paused). This
         includes moves that group 0 has already ended."""
         for number, frozen in driver.applier.slots.frozen.items():
             if number in self._running or state.next_move <= number:

@@ -1,7 +1,7 @@
 """One move of slots, as the leader of the source group carries it out.
 
-The leader drives the move by records in three logs: its own, the target's and group 0's. The state machines
-that apply them are in ``primitives/host/moving/moves.py``. The phases (:class:`Phase`) are::
+The leader drives the move by writing records to three logs: its own, the target's and group 0's. The state
+machines that apply them are in ``primitives/host/moving/moves.py``. The phases (:class:`Phase`) are::
 
     COPY -> FREEZE -> FINISH -> PUBLISH -> RELEASE -> DONE
      ^                  |          ^
@@ -9,25 +9,26 @@ that apply them are in ``primitives/host/moving/moves.py``. The phases (:class:`
      +----- THAW <--- REFUSE ------+
 
 The group serves the slots during COPY. From FREEZE on, requests for them wait at the leader. FINISH sends the
-last rows and the ACTIVATE record. That entry in the target's log decides the move: before it the source may
-take the slots back, and after it never. Group 0 only publishes the result.
+last rows and the ACTIVATE record. That entry in the target's log decides the move: until it is logged, the
+source may take the slots back. Afterwards the move is final. Group 0 only publishes the result.
 
-COPY begins once the target's nodes have room for the rows (``shards/engine/copying/``). If one runs out of
-room, the move goes through REFUSE, which deletes the copied rows, and waits in COPY again.
+COPY begins once the target's nodes have room for the rows (``shards/engine/copying/``). If a target node runs
+out of room, the move goes through REFUSE, which deletes the copied rows, and waits in COPY again.
 
-A command takes effect once, wherever the move finds it. Suppose that a client's put is logged just before
-FREEZE, and its answer is lost. The source applies it, and stores the answer in the slot's deduplication
-table. That table moves with the other rows, so the target answers the retry from it. A put that arrives just
-after FREEZE is never logged here. It waits, gets ``WRONG_SLOT`` once the map names the target, and the client
-sends it there with the same sequence.
+A client's command takes effect once, in whichever phase of the move it arrives. Suppose that a client's put
+is logged just before FREEZE, and its answer is lost. The source applies it, and stores the answer in the
+slot's deduplication table. That table moves with the other rows, so the target answers the retry from it. A
+put that arrives just after FREEZE is never logged here. It waits, gets ``WRONG_SLOT`` once the map names the
+target, and the client sends it there with the same sequence number.
 
-Nothing in this module survives the leadership, and each request may be lost, late or logged twice. So every
-record names its *attempt*, and a later leader's attempts have higher numbers. A new leader that finds no
-frozen slots just copies again.
+This module's state is lost when the leader changes, and each request may be lost, late or logged twice. So
+every record names its *attempt*, and a later leader's attempts have higher numbers. A new leader that finds
+no frozen slots just copies again.
 
 The hard case is an unknown outcome. Once slots are frozen, an ACTIVATE may be on its way, from this leader or
 from its predecessor. So no failure leads from FINISH straight to THAW, and a new leader that finds frozen
-slots begins in REFUSE. The target's log then orders the two records, and its answer says which way to go.
+slots begins in REFUSE. The target's log then decides whether ACTIVATE or REFUSE came first. The target's
+answer tells the leader whether to continue with PUBLISH or THAW.
 """
 
 from __future__ import annotations
@@ -69,25 +70,27 @@ UNACKNOWLEDGED_BYTES_MAX: Final = 2 << 20
 """No further chunk is sent while this many bytes are unacknowledged. A chunk is at least as large as its
 largest row, and the target's nodes may have to log all unacknowledged chunks in one round."""
 FREEZE_ROWS: Final = 256
-"""The slots are frozen once about this many rows are left to copy. The threshold doubles after each check
-that fails."""
+"""The slots are frozen once about this many rows are left to copy. Each time that a check finds too many rows
+left, the threshold doubles."""
 RETRY_MS: Final = 50
 RETRY_BACKOFF_MAX: Final = 20
 """While rows are being copied, the retry interval grows up to this multiple of ``RETRY_MS``. Once the slots
 are frozen and clients wait, the interval stays short."""
 FREEZE_GAP_MS: Final = 200
 """After slots have left a group, the group freezes no other slots for this long. Older clients need the gap
-to renew their leases: they ignore confirmations while they have something in a frozen slot."""
+to renew their leases: they ignore lease confirmations while they hold something in a frozen slot."""
 CONFIRM_GAP_MS_MAX: Final = 3000
-"""The gap between two freezes is extended until each client that sent a keepalive meanwhile has its lease
-confirmed. This is the longest extension, in case a client has vanished."""
+"""The maximum extension of the gap between two freezes of slots. The gap is extended until the group has
+confirmed the lease of each client that sent a keepalive during the freeze. The limit applies if such a client
+has vanished."""
 PUBLISH_RETRY_MS: Final = 1000
 """The request to publish a move is repeated if group 0's state does not show the result after this time."""
 _TERM_SHIFT: Final = 24
 """An attempt's number is ``term << _TERM_SHIFT | count``, where ``count`` numbers the attempts of one
 leader."""
 _ACTIVATION: Final = -1
-"""Stands in for a chunk's number in the ACTIVATE request, which makes the target group serve the slots."""
+"""A placeholder for the chunk number of the ACTIVATE request, which carries no chunk. That request makes the
+target group serve the slots."""
 
 
 class Phase:
@@ -142,8 +145,8 @@ class MoveSender:
 
     def send(self, move: int, chunk: int, group: GroupId, record: bytes) -> None:
         """Sends a record of the slot move with the id ``move`` to a group's leader. ``chunk`` is the serial
-        number of the batch of rows that the record carries, or a placeholder if it has none. :meth:`answered`
-        returns both numbers when the answer arrives."""
+        number of the batch of rows that the record carries, or a placeholder if it has none.
+        :meth:`pop_request` returns both numbers when the answer arrives."""
         self._last_number += 1
         self._in_flight[self._last_number] = move, chunk
         self._send_request(NodePart.MOVES, self._last_number, group, record)
@@ -224,12 +227,13 @@ class OutgoingMove:
         self._flush_index: Index | None = None
         """The index of the log entry up to which the state must be flushed before the slots freeze."""
         self._timestamps_ms: Final = [0, 0, 0, 0]
-        """Four timestamps for the log message: requests began to wait, the slots were frozen, the last rows
-        were sent, and the target activated the slots."""
+        """Four timestamps from which the log message computes how long the slots paused. They record when
+        requests began to wait, when the slots were frozen, when the last rows were sent, and when the target
+        activated the slots."""
         frozen = driver.applier.slots.frozen.get(self.id)
         if frozen is not None:
-            # A previous leader froze the slots, and its export is lost. It may have sent ACTIVATE, so the
-            # target must refuse that attempt first.
+            # A previous leader froze the slots, and its copying progress is lost. That leader may have sent
+            # ACTIVATE, so the target must refuse that leader's attempt first.
             self.attempt = frozen.attempt
             self.phase = Phase.REFUSE
             driver.intake.hold(self.id, self.slots, self._outbox)
@@ -327,9 +331,9 @@ class OutgoingMove:
             self._send_phase_request()
 
     def _send_phase_request(self) -> None:
-        """Sends the request of the slot move's current phase, for the phases that have only one: PUBLISH
-        (group 0 records the new owner), RELEASE (the source drops the slots), REFUSE (the target gives the
-        attempt up) and THAW (the source serves the slots again)."""
+        """Sends the request for the slot move's current phase. Four phases consist of a single request:
+        PUBLISH (group 0 records the new owner), RELEASE (the source drops the slots), REFUSE (the target
+        gives the attempt up) and THAW (the source serves the slots again)."""
         if self.phase == Phase.PUBLISH:
             self._send(0, SYSTEM_GROUP, end_move_record(self.id, done=True))
         elif self.phase == Phase.RELEASE:
@@ -370,7 +374,7 @@ class OutgoingMove:
             return
         export = self._export or self._begin_attempt()
         applying = self._driver.applying
-        # The export learns of changes only from flushes, so `export.left` is accurate only right after a
+        # The export learns of changes only from flushes, so `export.rows_left` is accurate only right after a
         # flush.
         if self._flush_index is not None and applying.flushed_index >= self._flush_index:
             self._flush_index = None
@@ -379,8 +383,8 @@ class OutgoingMove:
                 return
             self._freeze_rows *= 2  # Otherwise steady writes could put off the freeze for ever.
         if self._is_lap_sent(export) and not self._unacknowledged:
-            # If a lap at full speed shrinks the backlog by less than a quarter, freeze anyway: only that
-            # stops the writers.
+            # Freeze even with many rows left if a full-speed catch-up pass shrank the backlog by less than a
+            # quarter. Only the freeze stops the clients' writes.
             is_last = export.rows_left <= FREEZE_ROWS or export.rows_left * 4 > self._lap_rows * 3
             if is_last and self._may_freeze(now_ms):
                 self._freeze(now_ms)
@@ -429,8 +433,9 @@ class OutgoingMove:
         return self.phase == Phase.COPY and self._lap_rows > 0 and export.sent >= self._lap_end
 
     def _may_freeze(self, now_ms: int) -> bool:
-        """Whether this move may freeze (pause) its slots now. No other move of the source group may have
-        frozen slots, and clients must have had time to renew their leases since the group's last move."""
+        """Whether this move may freeze (pause) its slots now. There are two conditions. The source group has
+        no slots frozen for another move, and clients have had time to renew their leases since the group's
+        last move."""
         driver = self._driver
         if driver.applier.slots.frozen or driver.intake.held.moves:
             return False
@@ -590,7 +595,7 @@ class OutgoingMove:
         """Schedules the retry of a request that had no effect, or whose outcome is unknown. The first retry
         is immediate, since another leader may be known by now. ``chunk`` is ``_ACTIVATION`` if the request
         was the final record that makes the target group serve the slots."""
-        if self.phase == Phase.FREEZE:  # The freeze was not logged, unless the leadership is lost.
+        if self.phase == Phase.FREEZE:  # The freeze was not logged, unless this node has lost the leadership.
             self._driver.intake.resume(self.id, self._outbox)
             self._enter_phase(Phase.COPY)
             self._must_resend = True  # Answers to chunks in flight at the freeze were ignored.

@@ -1,4 +1,4 @@
-"""Keeps the sequencers of NOPaxos groups off the nodes that should not lead.
+"""In NOPaxos groups, keeps the role of sequencer away from nodes that are unfit to lead.
 
 Every write passes through its group's sequencer, so a slow sequencer does as much harm as a slow leader.
 ``leader_balancer.py`` decides which nodes are *unfit* to lead. Each replica is told which members of its
@@ -33,7 +33,7 @@ class Sequencers:
         self._unfit: frozenset[NodeId] = frozenset()
 
     def avoid(self, unfit: frozenset[NodeId]) -> None:
-        """Keeps the nodes ``unfit`` from becoming sequencers. Call it regularly, since groups get new
+        """Prevents the nodes in ``unfit`` from becoming sequencers. Call it regularly, since groups get new
         members."""
         if unfit or self._unfit:
             self._unfit = unfit
@@ -47,9 +47,9 @@ class Sequencers:
         driver.replica.avoid_sequencers(frozenset(members))
 
     def replace(self, count: int, exempt_nodes: Container[NodeId]) -> None:
-        """Replaces the sequencer in up to ``count`` groups that this node leads, by beginning a new view. It
-        does so where the sequencer is on another node that is unfit to lead. Sequencers on the nodes in
-        ``exempt_nodes`` keep their role."""
+        """Replaces the sequencer in up to ``count`` groups that this node leads, by beginning a new view. A
+        sequencer is replaced if it is on another node, and that node is unfit to lead. Sequencers on the
+        nodes in ``exempt_nodes`` keep their role."""
         if not self._unfit:
             return
         for driver in self._groups.all.values():
@@ -62,7 +62,8 @@ class Sequencers:
                 count -= 1
 
     def leave(self) -> None:
-        """Asks the leaders to replace this node as their sequencer, because it is about to stop."""
+        """Asks the groups' leaders to choose another sequencer than this node, because this node is about to
+        stop."""
         for driver in self._groups.all.values():
             if not driver.leads and not driver.is_sidelined:
                 driver.replica.give_up_sequencing()
@@ -70,9 +71,9 @@ class Sequencers:
 
     def _may_change_view(self, driver: GroupDriver) -> bool:
         """Whether a group that this node leads can begin a new view now. A new view serves nothing, not even
-        reads, until the leader and a majority have logged its first entry, so they must be able to log. The
-        view also stays unchanged while requests wait for a slot move, so that they do not wait even
-        longer."""
+        reads, until the leader and a majority have logged its first entry. So these replicas must be able to
+        write to their logs. A view change is also put off while requests wait for a slot move, because it
+        would delay them further."""
         replica, leadership = driver.replica, driver.leadership
         if replica.is_handing_over or driver.intake.held.slots or self._disk.shortage == Shortage.SEVERE:
             return False

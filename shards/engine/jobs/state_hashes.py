@@ -1,10 +1,10 @@
 """Compares the state of a cluster's replicas, for ``quorate status --hashes``.
 
 A node that is asked for hashes proposes a marker record to each group. Every replica hashes its state at that
-entry, and sends the hash to the node that the marker's nonce names. A marker that a group refused, or whose
-outcome is unknown, is proposed again; if a group logs several markers, the marker with the highest revision
-counts. A node works on one request at a time. Requests that arrive meanwhile are served together by the next
-set of markers.
+entry, and sends the hash to the node that the marker's nonce names. The node proposes a marker again if the
+group refused it, or if its outcome is unknown. If a group logs several markers, the marker with the highest
+revision counts. A node works on one request at a time. Requests that arrive meanwhile are served together by
+the next set of markers.
 
 The hashes for the leaders' background comparisons travel in the same way, and go to
 ``shards/engine/jobs/replica_comparisons.py``.
@@ -65,8 +65,8 @@ class HashRequest:
         self.hashes: dict[GroupId, list[Hash]] = {}
         """The hashes of each group's replicas, all for the same marker."""
         self.groups_to_retry: set[GroupId] = set()
-        """The groups to ask again, since the record that requests the hashes, or a hash itself, may have been
-        lost."""
+        """The groups that must be asked for hashes again. Either the request or one of the resulting hashes
+        may have been lost."""
         self.has_new_hash = False
         """Whether a hash has arrived since the last tick."""
         self.map_version = 0
@@ -137,10 +137,10 @@ class StateHashes:
             self._send_request(NodePart.STATE_HASHES, request, group, marker)
 
     def on_answer(self, origin: Origin, answer: bytes) -> None:
-        """Handles a group's answer to the proposed record that makes its replicas hash their state, and
-        schedules a retry if it failed. ``origin.request`` has the group's id in its low ``_GROUP_BITS`` bits.
-        The higher bits say which collection of hashes the record was for, so that late answers are
-        ignored."""
+        """Handles a group's answer to a marker, the proposed record that makes its replicas hash their state.
+        Schedules a retry if the proposal failed. ``origin.request`` has the group's id in its low
+        ``_GROUP_BITS`` bits. The higher bits identify the collection of hashes, so that late answers to an
+        earlier collection are ignored."""
         collection, request = self._request, origin.request
         if collection is not None and collection.number == request >> _GROUP_BITS and answer[0] != Code.OK:
             collection.groups_to_retry.add(GroupId(request & (1 << _GROUP_BITS) - 1))
@@ -201,9 +201,9 @@ class StateHashes:
         )
 
     def tick(self, now_ms: int) -> None:
-        """Answers the waiting clients once all replicas' state hashes have arrived or the wait has timed out,
-        and starts the next collection if more clients wait. Until then, it asks groups again whose request or
-        hash may have been lost."""
+        """Answers the waiting clients once all replicas' state hashes have arrived, or the wait has timed
+        out. If more clients are queued, it then starts the next collection of hashes. While hashes are
+        missing, it repeats the request to each group whose request or hash may have been lost."""
         collection = self._request
         if collection is None:
             return
@@ -214,7 +214,7 @@ class StateHashes:
         if collection.has_new_hash or self._is_hashing():
             collection.has_new_hash = False
             collection.heard_ms = now_ms
-        # Other nodes need about as long for their replicas as this one. Large states take minutes.
+        # Give other nodes about as much time for their hashes as this node needed. Large states take minutes.
         grace_ms = max(self._settings.hashes_timeout_ms, collection.heard_ms - collection.began_ms)
         if collection.missing and now_ms < collection.heard_ms + grace_ms:
             groups_to_retry, collection.groups_to_retry = collection.groups_to_retry, set()

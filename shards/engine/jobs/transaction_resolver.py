@@ -24,8 +24,8 @@ UNANSWERED_MAX: Final = 65_536
 
 
 class _Sweep:
-    """One cleanup of a slot's commit decisions. The transactions' other slots are asked to finish them, and
-    the decisions that all have confirmed are then deleted."""
+    """One cleanup of a slot's commit decisions. It asks the other slots of each transaction to finish that
+    transaction. Once all of them have confirmed, it deletes the transaction's decision."""
 
     __slots__ = ("attempts", "slot", "unanswered")
 
@@ -36,7 +36,8 @@ class _Sweep:
 
 
 class TransactionResolver:
-    """Resolves overdue transactions, and forgets finished ones, in the groups that this node leads."""
+    """Cleans up cross-group transactions in the groups that this node leads. It resolves overdue
+    transactions, and deletes the commit decisions of finished transactions."""
 
     def __init__(self, context: NodeContext, send_request: SendRequest) -> None:
         self._cluster: Final = context.cluster
@@ -93,7 +94,8 @@ class TransactionResolver:
         self._send_request(NodePart.ATTEMPTS, self._last_number, group, encode_node_record(op, args, body))
 
     def on_answer(self, origin: Origin, answer: bytes) -> None:
-        """Passes the status code of a group's answer to the callback of the request, if it has one."""
+        """Passes the status code of a group's answer to the request's callback. Does nothing if the request
+        has no callback."""
         callback = self._callbacks.pop(origin.request, None)
         if callback is not None:
             callback(answer[0])

@@ -1,9 +1,9 @@
-"""Lets clients read the state of groups, for backups, at the nodes that lead them.
+"""Serves backups: a client reads each group's state from the node that leads the group.
 
-A client names a group and a transfer, whose number it has chosen at random, and asks for one piece after
-another. For the first piece, the node opens a cursor on the group's applied state, which later writes do not
-change. The pieces make up a stream of rows, encoded as in snapshots between nodes. The first and the last row
-have empty keys:
+A client chooses a random transfer number, and then asks for one piece of a group's state after another. For
+the first piece, the node opens a cursor on the group's applied state, which later writes do not change. The
+pieces make up a stream of rows, encoded as in snapshots between nodes. The first and the last row have empty
+keys:
 
     first  ``version u16 | applied index u64 | revision u64 | log time u64`` and the slots with their epochs
     last   ``number of other rows u64 | XXH3-128 of them``
@@ -12,8 +12,9 @@ A piece may be asked for again, so a lost answer does no harm. A transfer ends w
 the client then begins again. All transfers of a node share one limit in bytes per second.
 
 Once a group has taken part in a cross-group transaction, it is read only in a *cut*: the client opens the
-cursors of all groups under one number, and reads them afterwards (``ops/backups/cuts.py``). No cursor of a
-cut can be replaced, so it outlives the leadership, and even the replica.
+cursors of all groups under one number, and reads them afterwards (``ops/backups/cuts.py``). A cut's cursor
+cannot be reopened at the same point. So it stays open when the node loses the leadership, and even when the
+replica is destroyed.
 """
 
 from __future__ import annotations
@@ -34,12 +35,13 @@ from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.interfaces.store import StateView, StoredStates
 
 TRANSFERS_MAX: Final = 16
-"""The maximum number of backup transfers that a node runs at once; a cut counts as one. It also keeps this
-many finished transfers, for clients that missed the last piece."""
+"""The maximum number of backup transfers that a node runs at once. A cut (a consistent backup of all groups)
+counts as one transfer. The node also keeps this many finished transfers, for clients that missed the last
+piece."""
 PIECE_BYTES_MAX: Final = 48 << 10
 """The maximum size of a piece. It must fit into one answer that another node forwards."""
 UNKNOWN: Final = b""
-"""The answer for a piece of a transfer that the node does not know."""
+"""The answer to a request for a backup piece if the node does not know the transfer or the piece."""
 PROBE: Final = 1 << 62
 """A special piece number. Requesting it asks whether the group must be backed up in a consistent cut across
 groups. An older release answers ``UNKNOWN``."""
@@ -47,7 +49,8 @@ NEEDS_CUT: Final = (
     "this cluster runs transactions across groups, and this command could save half of one: "
     "save the backup with the `quorate` command of the nodes' release"
 )
-"""Never change this text: newer commands match it, and then open a cut."""
+"""The error for a backup command that does not take a consistent cut across groups. Never change this text:
+newer commands recognize it, and then open a cut."""
 CUT_SILENCE_MS: Final = 60_000
 """A node frees the cursors of a cut (a consistent backup of all groups) if no request for that cut has
 arrived for this long."""
@@ -151,8 +154,8 @@ class _Transfer:
 
 
 class _Cut:
-    """This node's part of a cut: a backup that opens cursors on all groups at one consistent point, and reads
-    them afterwards."""
+    """This node's part of a cut. A cut is a backup that first opens cursors on all groups at one consistent
+    point, and then reads them."""
 
     __slots__ = ("asked_ms", "unread")
 
@@ -242,22 +245,23 @@ class Backups:
     def read(
         self, now_ms: int, group: GroupId, cut: int, number: int, reply: Callable[[bytes], object]
     ) -> None:
-        """Serves a request for the piece ``number`` of a group's cursor, which :meth:`open` has opened for
-        the cut ``cut``. ``reply`` is called with the piece, perhaps in a later round, or with no bytes if the
-        piece is unknown."""
+        """Serves a request for the piece ``number`` of a group's backup. ``cut`` is the id of the consistent
+        backup, for which :meth:`open` has already opened a cursor on the group. ``reply`` is called with the
+        piece, perhaps in a later round, or with no bytes if the piece is unknown."""
         if self.keep(now_ms, cut) and not number and group in self._cuts[cut].unread:
             self._add_transfer((group, cut), self._cuts[cut].unread.pop(group))
         self._request_piece(now_ms, (group, cut), number, reply)
 
     def keep(self, now_ms: int, cut: int) -> bool:
-        """Postpones the expiry of a cut's cursors. Returns False if the node does not know the cut."""
+        """Postpones the expiry of the cut (consistent backup of all groups) with the id ``cut``. Returns
+        False if the node does not know that id."""
         cut_state = self._cuts.get(cut)
         if cut_state is not None:
             cut_state.asked_ms = now_ms
         return cut_state is not None
 
     def close(self, cut: int) -> None:
-        """Frees the cursors of a cut."""
+        """Frees the cursors of the cut (consistent backup of all groups) with the id ``cut``."""
         self._cuts.pop(cut, None)
         for key in [key for key in (*self._starting, *self._transfers) if key[1] == cut]:
             self._end_transfer(key)
@@ -290,8 +294,8 @@ class Backups:
                 reply(UNKNOWN)
 
     def tick(self, now_ms: int) -> None:
-        """Ends the backup transfers whose client has stopped asking for data. Also ends those that have not
-        started yet, if this node no longer leads their group."""
+        """Ends the backup transfers whose client has stopped asking for data. Also ends each transfer that
+        has not started yet, if this node no longer leads its group."""
         silence_ms = self._settings.snapshot_silence_ms
         for key, transfer in list(self._transfers.items()):
             if (
@@ -330,7 +334,8 @@ class Backups:
         if driver.applying.is_dirty or not driver.has_applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
         reply, cut = self._starting.pop(key), self._cuts.get(key[1])
-        # The group came to need a cut only after the request arrived. The client's retry is refused.
+        # Since the request arrived, the group has joined a cross-group transaction, so its backup now needs a
+        # consistent cut. The client will retry, and that retry is refused.
         if cut is None and needs_cut(driver):
             reply(UNKNOWN)
             return

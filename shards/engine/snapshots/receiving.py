@@ -1,10 +1,10 @@
 """Receives snapshots, at a follower that is too far behind.
 
-The parts arrive in order, and each round stores one. Their rows get a state epoch of their own, apart from
-the rows in use. Once all rows are there and their hash is right, one write installs the snapshot: it makes
-the new epoch the valid one, sets the membership, the applied index and the start of the log, and deletes the
-old rows. It also clears the log, unless the log contains the snapshot's last entry. A crash leaves either the
-old state or the new one.
+The parts arrive in order, and each round stores one. Their rows are stored under a new *epoch* (generation
+number), which keeps them apart from the rows in use. Once all rows are there and their hash is right, one
+write installs the snapshot: it makes the new epoch the valid one, sets the membership, the applied index and
+the start of the log, and deletes the old rows. It also clears the log, unless the log contains the snapshot's
+last entry. A crash leaves either the old state or the new one.
 
 Sessions and stored answers are rows too, so they arrive with the rest. After the write the old replica is
 halted, and a new one is loaded from the store, as at a start. The sender gets its reply when the write is
@@ -133,12 +133,13 @@ class IncomingSnapshot:
 
 
 Reopen = Callable[[StoredReplica, GroupDriver], GroupDriver]
-"""A function that loads a replica from the store, and returns the driver that replaces the given previous
-one."""
+"""A function that reloads a replica from the store. It takes the stored replica and its previous driver, and
+returns the new driver."""
 
 
 class _Installation(NamedTuple):
-    """A snapshot for which the write that replaces the replica's state has been handed to the store."""
+    """A snapshot that is being installed. The write that replaces the replica's state has already been handed
+    to the store."""
 
     round_number: int
     snapshot: IncomingSnapshot

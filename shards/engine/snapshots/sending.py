@@ -1,9 +1,9 @@
 """Sends snapshots from a group's leader to its followers.
 
-When a follower needs entries that the leader has already cut from its log, the leader has the group's applied
-state written to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
-later. The state is sent in parts, in a lane of their own, and the parts of all transfers share one limit of
-bytes a second. A round sends one part at most, so snapshots get less CPU time the busier a node is.
+When a follower needs entries that the leader has already cut from its log, the leader flushes the group's
+applied state to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
+later. The state is sent in parts, on the low-priority bulk channel, and the parts of all transfers share one
+limit of bytes a second. A round sends one part at most, so snapshots get less CPU time the busier a node is.
 
 Only a bounded number of bytes is sent ahead of the receiver's acknowledgements. Unacknowledged parts stay in
 memory and are sent again over a new connection; the receiver recognizes them by number. A transfer that makes
@@ -59,9 +59,9 @@ class OutgoingSnapshot:
         now_ms: int,
     ) -> None:
         """Prepares a snapshot for sending. ``entry`` is the term and index of the last log entry that the
-        snapshot includes. ``view`` reads the group's rows as of that entry, and ``membership`` is its
-        membership then. ``at`` is the destination: the receiver's node and boot id. ``transfer`` is an id for
-        this transfer that this node has never used before."""
+        snapshot includes. ``view`` reads the group's rows as of that entry, and ``membership`` is the group's
+        membership at that entry. ``at`` is the destination: the receiver's node and boot id. ``transfer`` is
+        an id for this transfer that this node has never used before."""
         self.group: Final = group
         self.receiver: Final = receiver
         self.node, self.boot_id = at
@@ -103,8 +103,8 @@ class OutgoingSnapshot:
             self._send(term, number, part, outbox)
 
     def on_acknowledged(self, number: int, now_ms: int) -> None:
-        """Notes that the receiver has stored all parts of the snapshot before the part with the serial number
-        ``number``, and frees the copies that were kept for resending."""
+        """Handles the receiver's acknowledgement that it has stored all parts before part ``number``. Frees
+        the copies of these parts that were kept for resending."""
         window = self._window
         while window and window[0][0] < number:
             self._window_bytes -= len(window.popleft()[1])
@@ -154,11 +154,12 @@ class SnapshotSender:
         self._sending: dict[_Key, OutgoingSnapshot] = {}
         self._outgoing_copies: Final = outgoing_copies
         self._copy_of: dict[_Key, OutgoingCopy] = {}
-        """For each follower that needs a snapshot, the record of the request for room on its node. It is kept
-        across retries."""
+        """For each follower that needs a snapshot: the request to reserve disk space on its node. The request
+        is kept across retries."""
         self._pending_room_requests = 0
-        """The number of snapshots that are waiting for their size to be measured, or for the receiver to say
-        whether it has room. They count toward the limit on transfers."""
+        """The number of snapshots that have no disk space reserved yet. Each waits for its size to be
+        measured, or for the receiver to say whether it has room. These snapshots count toward the limit on
+        transfers."""
         self._retry_ms: dict[_Key, int] = {}
         """When to try again, for followers whose transfer failed."""
         self._refused: dict[_Key, str] = {}
@@ -185,8 +186,9 @@ class SnapshotSender:
         )
 
     def describe(self, group: GroupId) -> list[Transfer]:
-        """Returns entries for the node's status: the progress of each snapshot that the group is sending, and
-        the reason of each follower that has refused one."""
+        """Returns entries for the node's status. There is one entry with the progress of each snapshot that
+        the group is sending. There is also one entry for each follower that has refused a snapshot, with its
+        reason."""
         transfers: list[Transfer] = [
             {"to": snapshot.node, "index": snapshot.index, "bytes": snapshot.sent_bytes}
             for (key_group, _), snapshot in self._sending.items()
@@ -260,8 +262,8 @@ class SnapshotSender:
                 del table[key]
 
     def on_peer_up(self, now_ms: int, node: NodeId, boot_id: bytes) -> None:
-        """Continues the transfers to a peer that is connected again. If the peer has restarted, it has
-        forgotten them, and they fail."""
+        """Continues the snapshot transfers to a peer that has reconnected. If the peer has restarted, it has
+        forgotten these transfers, so they fail."""
         for key, snapshot in list(self._sending.items()):
             driver = self._groups.all[key[0]]
             if snapshot.node == node and snapshot.boot_id != boot_id:

@@ -20,8 +20,8 @@ _NO_GROUPS: Final[Set[GroupId]] = frozenset()
 
 
 class Snapshots:
-    """Bundles the node's snapshot sender, snapshot receiver and backup transfers, and the requests for room
-    on a receiving node, which both snapshots and slot moves make."""
+    """Holds the node's snapshot sender, snapshot receiver and backup transfers. It also holds the
+    reservations of disk space on receiving nodes, which both snapshots and slot moves need."""
 
     def __init__(self, context: NodeContext, *, store: Store, writer: StoreWriter, reopen: Reopen) -> None:
         self.receiver: Final = SnapshotReceiver(context, store=store, writer=writer, reopen=reopen)
@@ -49,8 +49,8 @@ class Snapshots:
         return self.sender.groups_to_flush | self.backups.groups_to_flush
 
     def describe(self, group: GroupId) -> list[Transfer]:
-        """Returns entries for the node's status: the group's outgoing and incoming snapshots, and the reason
-        of each follower that has refused one."""
+        """Returns entries for the node's status: the group's outgoing and incoming snapshots, and the reasons
+        why followers have refused snapshots."""
         return [*self.sender.describe(group), *self.receiver.describe(group)]
 
     def on_replica_closed(self, group: GroupId) -> None:

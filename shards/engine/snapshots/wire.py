@@ -1,9 +1,9 @@
 """Encodes and decodes snapshots, as they travel between nodes.
 
 A snapshot is sent in parts, numbered from 0: a head, parts with rows, and an end with the hash of all rows.
-Each part is a SNAPSHOT section. It begins with a Raft message of kind SNAPSHOT, whose ``index`` and
-``log_term`` are those of the snapshot's last entry, ``context`` is the transfer's number, and ``hint`` is the
-part's number. The part follows:
+Each part is a SNAPSHOT section. The section begins with a Raft message of kind SNAPSHOT. In that message,
+``index`` and ``log_term`` identify the snapshot's last entry, ``context`` is the transfer's number, and
+``hint`` is the part's number. The part follows:
 
     head   ``0 u8 | version u16 | membership``
     rows   ``1 u8 | rows``, each ``key length u32 | value length u32 | key | value``, in key order
@@ -31,7 +31,8 @@ from quorate.shards.replica.messages.wire import (
 )
 
 SNAPSHOT_VERSION: Final = 2
-"""The version of the format of a snapshot's rows. Raise it when an older node could not use them."""
+"""The format version of a snapshot's rows. Raise it when the rows change so that an older node can no longer
+use them."""
 
 
 class Part:
