@@ -17,7 +17,7 @@ def say(text: str) -> None:
 
 
 def show(text: str) -> None:
-    """Prints a result on standard output, at once even if that is a pipe."""
+    """Prints a result on standard output, and flushes it so that a pipe gets it at once."""
     print(text, flush=True)
 
 

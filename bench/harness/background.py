@@ -1,6 +1,7 @@
-"""A few callers that write to a small map, in their own process, while the nodes do other work.
+"""Runs a few background writers in a child process. They write to a small map while the nodes do other work.
 
-A load of ``quorate bench`` has a fixed length. These callers write for as long as the other work takes.
+A ``quorate bench`` run has a fixed duration. In contrast, these writers run for as long as the other work
+takes.
 """
 
 from __future__ import annotations
@@ -86,8 +87,8 @@ class _Callers:
         self._histogram = HdrHistogram(1, 60_000_000, 3)
 
     async def run(self, url: str, pipe: Connection) -> None:
-        """Runs the writers, and answers each request on ``pipe`` with their latencies, until its other end is
-        closed."""
+        """Runs the writers, and answers each request on ``pipe`` with their latencies. Returns when the
+        parent process closes the pipe."""
         async with connect(url) as client, trio.open_nursery() as nursery:
             entries = client.map("others")
             await entries.put("first", "x")

@@ -59,8 +59,8 @@ def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Serv
 
 
 def build_member() -> Path:
-    """Builds the etcd 3.6 server in the directory of the load generators, unless it is up to date, and
-    returns its path. Raises RuntimeError."""
+    """Builds the etcd 3.6 server, and returns the path of its binary in ``NATIVE_PEERS_DIR``. Go skips the
+    build if the binary is up to date. Raises RuntimeError."""
     go, program = find_program("go"), NATIVE_PEERS_DIR / "etcd-member"
     if go is None:
         raise RuntimeError("etcd 3.6 is built with Go, which is not installed")

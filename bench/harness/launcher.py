@@ -1,4 +1,5 @@
-"""Starts child processes, waits for them, and stops them. Every server and load of ``bench`` starts here.
+"""Starts child processes, waits for them, and stops them. This module starts every server and load generator
+of ``bench``.
 
 A child's standard error goes to a file, never to a pipe: nothing reads it while the child runs, and a full
 pipe would block the child. The file's last line explains most failures, so error messages quote it.
@@ -27,9 +28,10 @@ from quorate.primitives.version import VERSION
 CODE: Final = Path(str(files("quorate"))).parent
 """The folder with this process's ``quorate`` package: a checkout, or ``site-packages``."""
 COMMAND: Final = (sys.executable, "-P", "-m", "quorate")
-"""``-P`` keeps sources in the working directory from hiding the compiled core."""
+"""The command that runs Quorate's CLI. ``-P`` keeps the working directory off ``sys.path``, so that source
+files there cannot shadow the compiled core."""
 WAIT_SECONDS: Final = 60.0
-"""The timeout of a wait for something that must happen, even on a busy host."""
+"""The timeout for waiting on a child process. It is long enough even for a busy host."""
 _POLL_SECONDS: Final = 0.02
 
 
@@ -53,7 +55,8 @@ def describe_version() -> str:
 
 
 def find_program(name: str) -> str | None:
-    """The path of a program. Debian keeps servers in a directory that only root has on its path."""
+    """Returns the path of a program, or None. Also searches ``/usr/sbin``, where Debian installs servers,
+    because only root has that directory in ``PATH``."""
     return shutil.which(name) or shutil.which(name, path="/usr/sbin")
 
 
@@ -65,8 +68,9 @@ def temporary_directory(parent: Path | None = None) -> Iterator[Path]:
 
 
 def run(command: Sequence[str], what: str = "", *, input: str = "", **options: Any) -> str:
-    """Runs a command to completion, and returns its output. Raises RuntimeError if it fails. ``what``
-    replaces the command line in that message. ``options`` are passed to ``Popen``."""
+    """Runs a command to completion, and returns its output. Raises RuntimeError if it fails. The error
+    message names the command by ``what``, or by its command line if ``what`` is empty. ``options`` are passed
+    to ``Popen``."""
     options.setdefault("env", child_environment())
     result = subprocess.run(command, input=input, capture_output=True, text=True, check=False, **options)
     if result.returncode:
@@ -120,8 +124,8 @@ class Child:
             time.sleep(_POLL_SECONDS)  # A server does not signal that it is ready.
 
     def wait(self, seconds: float) -> int:
-        """Returns the exit code. Kills a process that still runs after ``seconds``, and then raises
-        subprocess.TimeoutExpired."""
+        """Waits for the process, and returns its exit code. If the process still runs after ``seconds``,
+        kills it and raises subprocess.TimeoutExpired."""
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:

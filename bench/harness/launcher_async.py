@@ -1,7 +1,7 @@
 """Starts child processes from trio tasks, without blocking the tasks that inject faults and run clients.
 
-This is separate from ``launcher.py`` because the load generators of other systems import that module, and
-trio would add to their measured memory.
+This is separate from ``launcher.py`` because the load generators of other systems import ``launcher.py``. If
+it imported trio, their measured memory use would grow.
 """
 
 from __future__ import annotations

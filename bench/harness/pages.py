@@ -30,7 +30,7 @@ section{margin:14px 0 18px}svg{display:block;width:100%;height:auto}
 svg text{font:10px system-ui,sans-serif;fill:var(--soft)}
 ul{margin:2px 0 0;padding-left:46px;color:var(--soft);font-size:12px}summary{color:var(--soft);cursor:pointer}
 """
-"""The style sheet of the reports on runs."""
+"""The style sheet of the HTML reports."""
 
 
 def render_document(title: str, style: str, body: str) -> str:

@@ -19,7 +19,7 @@ before its server binds it."""
 def find_free_port(offsets: Collection[int]) -> int:
     """Returns a base port such that base + offset is currently free for each of ``offsets``. Raises
     OSError."""
-    # The random order makes it unlikely that two programs choose one port before either has bound it.
+    # Try the ports in random order, so that two concurrent programs are unlikely to pick the same port.
     for port in random.sample(_CANDIDATES, len(_CANDIDATES)):
         if all(_is_free(port + offset) for offset in offsets):
             return port
@@ -33,15 +33,15 @@ def find_free_ports(count: int) -> list[int]:
 
 
 def free_node_port(nodes: int, *more: int) -> int:
-    """Returns the first of ``nodes`` consecutive free client ports. The matching peer ports, and the ports at
-    any further offsets given, are free too. Raises OSError."""
+    """Finds ``nodes`` consecutive free client ports, and returns the first. The matching peer ports are free
+    too, and so are the ports at any extra offsets from the first port. Raises OSError."""
     return find_free_port([*range(nodes), *range(PEER_PORTS, PEER_PORTS + nodes), *more])
 
 
 @contextmanager
 def reserve_ports() -> Iterator[int]:
-    """Reserves nine consecutive ports, and yields the first. :func:`find_free_port` skips them even while
-    their servers are down, because the port before them stays bound."""
+    """Reserves nine consecutive ports, and yields the first. The reservation is a socket bound to the port
+    just below them. It makes :func:`find_free_port` skip the nine ports even while their servers are down."""
     port = find_free_port(range(10))
     with socket.create_server((HOST, port)):
         yield port + 1

@@ -15,7 +15,8 @@ from quorate.router.extras import format_install_hint
 from quorate.shards.requirements import require_linux, require_rocksdb
 
 EXPECTED_ERRORS: Final = (RuntimeError, QuorateError, OSError)
-"""The expected errors of nodes and their loads. Any other error is a bug, and keeps its traceback."""
+"""The errors that nodes and load generators are expected to raise. Any other error is a bug, and is printed
+with its traceback."""
 EXIT_INTERRUPTED: Final = 130
 """The exit code after Ctrl-C or SIGTERM."""
 
@@ -62,8 +63,8 @@ class Program(argparse.ArgumentParser):
 
 def require_module(name: str, module: str, extra: str) -> None:
     """Exits with a one-line message if ``module`` is missing. ``extra`` is the Quorate extra that installs
-    it. A package calls this in its ``__init__.py``, which runs before its other modules can fail to import
-    ``module``."""
+    it. Call this function in a package's ``__init__.py``, so that it runs before any submodule tries to
+    import ``module``."""
     if find_spec(module) is None:
         raise SystemExit(f"quorate.bench.{name} needs the module {module}; {format_install_hint(extra)}")
 

@@ -14,8 +14,9 @@ from quorate.bench.harness.servers import Servers
 
 @contextmanager
 def run_redis_server(directory: Path, otherwise: str) -> Iterator[str]:
-    """Yields the URL of one server that writes nothing to disk. Raises RuntimeError if the server or its
-    client is missing; ``otherwise`` is the part of that message that says how to run without Redis."""
+    """Runs one Redis server without persistence, and yields its URL. Raises RuntimeError if the server or its
+    Python client is not installed. ``otherwise`` ends the error message, and tells the user how to run
+    without Redis."""
     if find_spec("redis") is None:
         raise RuntimeError(f"the client for Redis is missing; run pip install redis, or {otherwise}")
     program = find_program("redis-server")

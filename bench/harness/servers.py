@@ -1,4 +1,5 @@
-"""Clusters of any system on loopback: starts their servers, restarts killed ones, and stops them all."""
+"""Runs a cluster of any system on loopback: starts its servers, restarts those that get killed, and stops
+them all."""
 
 from __future__ import annotations
 
@@ -52,7 +53,7 @@ class Servers:
 
     @property
     def target(self) -> str:
-        """The addresses separated by commas, the current leader's first."""
+        """The servers' addresses, separated by commas. The current leader's address comes first."""
         return ",".join(address for address, _ in self.placed())
 
     def placed(self) -> list[tuple[str, int | None]]:
@@ -94,8 +95,8 @@ class Servers:
             self._children[name].process.wait()
 
     def keep(self, codes: Collection[int] = (-signal.SIGKILL,)) -> None:
-        """Restarts servers that exit with one of ``codes`` from now on: by default those killed by
-        SIGKILL."""
+        """From now on, restarts every server that exits with one of ``codes``. By default, it restarts the
+        servers that SIGKILL kills."""
         for name in self._children:
             threading.Thread(target=self._keep, args=(name, codes), daemon=True).start()
 

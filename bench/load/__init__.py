@@ -4,7 +4,7 @@
 systems. The other folders are *scenarios*, each a program of its own.
 
 To add a scenario, copy ``catchup/``, and add its name to ``PACKAGES`` in ``quorate/_former_paths.py``.
-``Program`` in ``harness/program.py`` runs its command line, and ``scenario/`` has its nodes and its report.
-Enter ``nodes()``, and call ``load()`` on the cluster for a load of a fixed length. Use
-``harness/background.py`` if callers must write for as long as something else takes.
+``Program`` in ``harness/program.py`` runs a scenario's command line. ``scenario/`` provides the nodes and the
+report. Start a cluster with ``start_nodes()``, and call its ``load()`` to run a load of a fixed duration. Use
+``harness/background.py`` if the writers must run until some other work finishes.
 """

@@ -24,7 +24,7 @@ class Cluster:
         self.data: Final = data
         self.port: Final = port
         self.nodes: Final[dict[str, NodeProcess]] = {}
-        """The nodes that were started and not stopped."""
+        """The nodes that have been started and not yet stopped, by name."""
         self.names: Final = tuple(f"n{number}" for number in range(1, count + 1))
         members = (f"{name}=127.0.0.1:{self._port(name) + PEER_PORTS}" for name in self.names)
         self.log_level = "error"
@@ -68,7 +68,7 @@ class Cluster:
 
     def stop(self) -> None:
         """Stops every node, including those frozen by SIGSTOP."""
-        # All get the signal before the first wait, so that they shut down in parallel.
+        # Signal every node before waiting for any of them, so that they shut down in parallel.
         for node in self.nodes.values():
             node.process.send_signal(signal.SIGCONT)
             node.process.terminate()

@@ -31,9 +31,9 @@ class NodeProcess(Child):
         log_level: str = "error",
         variables: Mapping[str, str] | None = None,
     ) -> None:
-        """``until_eof``: the node exits when its parent process does, even if the parent is killed. ``code``:
-        the folder with the packages that it runs. ``folder``: its working directory. ``variables``: added to
-        its environment.
+        """Starts the node. With ``until_eof``, the node exits when its parent process does, even if the
+        parent is killed. ``code`` is the folder from which the node imports Quorate, and ``folder`` is its
+        working directory. ``variables`` are added to its environment.
         """
         self._output = b""
         eof_flags = ["--until-eof"] if until_eof else []
@@ -47,8 +47,8 @@ class NodeProcess(Child):
         )
 
     def wait_until_ready(self, seconds: float = START_SECONDS) -> str:
-        """Waits until the node serves, and returns the line that says so. Raises RuntimeError with the node's
-        last log line if it exits or times out."""
+        """Waits until the node is serving, and returns the line that the node prints when it is ready. If the
+        node exits or the wait times out, raises RuntimeError with the node's last log line."""
         stdout = cast(IO[bytes], self.process.stdout)
         deadline = time.monotonic() + seconds
         while not self._output.endswith(b"\n"):
@@ -69,8 +69,8 @@ class NodeProcess(Child):
         return self._output.rpartition(b"\n")[0].rpartition(b"\n")[2].decode()
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Stops the node, and returns its exit code. Closes the pipes only after the exit, because with
-        ``until_eof`` closing them would itself stop the node."""
+        """Stops the node, and returns its exit code. The pipes are closed only after the node has exited,
+        because a node with ``until_eof`` stops when its input is closed."""
         try:
             return super().end(number)
         finally:

@@ -9,10 +9,10 @@ from quorate.primitives.types.etcd.wire import EtcdPut
 from quorate.router.client.client import Client
 
 LIVE_ELEMENTS: Final = 100
-"""Elements that stay in a queue or a log."""
+"""The number of elements that remain in a queue or a log after each round."""
 _VALUE: Final = bytes(range(32))
 _PUTS_PER_TRANSACTION: Final = 125
-"""Puts in one transaction of etcd."""
+"""The number of puts in one etcd transaction."""
 
 
 class TypeWorkload(NamedTuple):

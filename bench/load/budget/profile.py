@@ -52,8 +52,8 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "rounds": ("shards/",),
     REST: ("bench/",),
 }
-"""Steps of a write, each with the name prefixes of its modules and libraries. The first step
-that matches counts, so a module must come before its folder."""
+"""Maps each step of a write to the path prefixes of the modules and libraries that belong to it. The first
+matching step wins, so a module must be listed before its folder."""
 
 _FRAME: Final = re.compile(r"(?P<name>.*) \((?P<place>[^()]*)\)")
 _PACKAGE_PREFIX: Final = re.compile(r"(.*/)?(site-packages|quorate)/")
@@ -101,7 +101,8 @@ class SpyRecorder:
     :class:`quorate.bench.load.runs.runner.Observer`."""
 
     def __init__(self, files: Mapping[int, Path], loader_file: Path, seconds: float, format: str) -> None:
-        """``files``: where the profile of each process goes. ``format``: ``raw`` or ``flamegraph``."""
+        """``files`` maps each process id to the path of its profile. ``format`` is ``raw`` or
+        ``flamegraph``."""
         self._files: Final = dict(files)
         self._loader_file: Final = loader_file
         self._options: Final = [
@@ -118,7 +119,7 @@ class SpyRecorder:
         self._spy_processes: list[subprocess.Popen[str]] = []
 
     def begin(self, loader_pid: int) -> None:
-        """Starts py-spy when called for the second time: the first call precedes the warm-up."""
+        """Starts py-spy on the second call. The first call comes before the warm-up, and starts nothing."""
         if self._is_warm:
             for pid, file in {**self._files, loader_pid: self._loader_file}.items():
                 command = [find_spy(), "record", "--pid", f"{pid}", "--output", str(file), *self._options]
@@ -159,8 +160,9 @@ class SpyRecorder:
 def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = None) -> dict[str, int]:
     """Counts the main thread's samples in each step, from the output of ``py-spy record --format raw``.
 
-    A stack belongs to the step of its innermost frame that maps to a step. Stacks that end in a system call
-    are left out. ``compiled``: the modules that mypyc has compiled; those of this installation by default.
+    Each stack is searched from its innermost frame outwards, and the first frame that has a step decides.
+    Stacks that end in a system call are left out. ``compiled`` lists the modules that mypyc has compiled. It
+    defaults to the compiled modules of this installation.
     """
     counts: Counter[str] = Counter()
     modules = tuple(compiled_modules() if compiled is None else compiled)
@@ -170,7 +172,7 @@ def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = N
         if "MainThread" in thread and not any(map(_is_system_call, frames[-3:])):
             steps = (_step_of_frame(frame, modules) for frame in reversed(frames))
             step = next(filter(None, steps), REST)
-            # A client applies nothing: it uses the same modules to make calls.
+            # A client has no apply step. It uses the modules of that step to make calls.
             counts["calls" if client and step == "apply" else step] += int(count)
     return dict(counts)
 
@@ -183,8 +185,8 @@ def _is_system_call(frame: str) -> bool:
 
 @cache
 def _step_of_frame(frame: str, compiled: tuple[str, ...]) -> str | None:
-    """Returns the step of a stack frame, or None if the frame's time counts for its caller, as interpreter
-    frames do."""
+    """Returns the step of a stack frame. Returns None for a frame without a step, such as an interpreter
+    frame; its time then counts for its caller."""
     match = _FRAME.fullmatch(frame)
     if match is None:
         return None

@@ -89,9 +89,10 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     """The CPU time of one process under one load."""
 
     process: str
-    """``client``, ``leading node`` or ``other node``. The last stands for the mean of the remaining nodes."""
+    """``client``, ``leading node`` or ``other node``. ``other node`` is the mean of all nodes except the
+    leading one."""
     account: Account
-    """Microseconds for each write."""
+    """The CPU time per write, in microseconds."""
     samples: dict[str, int] = {}
     """How often the profiler saw the main thread in each step. Empty without a profiler."""
 
@@ -121,7 +122,7 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def total_microseconds(self) -> float:
-        """Microseconds for each write, of all processes together."""
+        """The CPU time per write of all processes together, in microseconds."""
         return sum(
             part.account.total * (self.nodes - 1 if part.process == OTHER else 1) for part in self.parts
         )

@@ -1,8 +1,8 @@
-"""How much CPU time one call costs the program that makes it, in all its threads.
+"""Measures the CPU time that one call costs the calling program, summed over all its threads.
 
-One caller uses one node. The kinds of calls take turns in each round, and the table has the medians. The
-program starts and ends all servers itself, on loopback. It needs redis-server on the PATH, and Python's
-client for Redis.
+One caller uses one node. Each round measures every kind of call in turn, and the table shows the medians over
+all rounds. The program starts and ends all servers itself, on loopback. It needs redis-server on the PATH,
+and Python's client for Redis.
 
 With --idle, it measures clients that make no calls, but keep their sessions in 16 groups on three nodes.
 """
@@ -36,10 +36,11 @@ RATIOS: Final = (
     ("async with lock", "acquire and release"),
     ("blocking with lock", "blocking put"),
 )
-"""Pairs of a call and the baseline call that it is compared with."""
+"""Each pair names a call and the baseline call to compare it with."""
 IDLE_GROUPS: Final = 16
 IDLE_SECONDS: Final = 18.8
-"""How long idle clients are measured: six renewals of a session with the default timeout."""
+"""How long idle clients are measured. A session with the default timeout is renewed six times in this
+period."""
 
 
 def measure_call(call: Callable[[], object], calls: int) -> float:

@@ -1,9 +1,9 @@
 """Starts processes of lock holders, and has them check their locks.
 
-Such a process gets ``--target``, ``--clients``, and ``--holders`` with the prefix of its locks' names. Each
-of its clients acquires a lock. For each line on standard input, every client then reads its lock
-linearizably, and the process prints a :class:`Checked`. It exits at the end of its input, so it never
-outlives the load.
+A holder process takes the options ``--target``, ``--clients`` and ``--holders``. ``--holders`` is the prefix
+of the lock names. Each of its clients acquires a lock. For each line on standard input, every client then
+reads its lock linearizably, and the process prints a :class:`Checked`. The process exits at the end of its
+input, so it never outlives the load.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from quorate.bench.load.runs.recording import LoadFailed, tune_process
 SESSION_SECONDS: Final = 10
 """The session timeout of every holder: the default of Quorate's client."""
 CLIENTS_PER_PROCESS: Final = 1000
-"""The most clients of one process."""
+"""The maximum number of clients in one process."""
 
 
 class Checked(msgspec.Struct, frozen=True):
@@ -37,9 +37,9 @@ class Checked(msgspec.Struct, frozen=True):
     seconds: list[float]
     """How long each client waited for its answer."""
     lost: int
-    """Locks that are lost by now, according to their client or to the cluster."""
+    """The number of locks lost so far, according to either their client or the cluster."""
     errors: int = 0
-    """Calls that failed and were repeated."""
+    """The number of calls that failed and were retried."""
 
 
 def print_checked(checked: Checked) -> None:
@@ -59,8 +59,8 @@ def run_holders(module: str, hold: Callable[[str, int, str], object]) -> None:
     try:
         hold(arguments.target, arguments.clients, arguments.holders)
     except Exception as error:
-        # The load generator reports only the last line. An exception group's traceback ends with a separator,
-        # so print the cause after it.
+        # The load generator reports only the last line of this output. The last line of an exception group's
+        # traceback is just a separator, so print the cause after the traceback.
         traceback.print_exception(error)
         cause = first_leaf_error(error)
         frame = traceback.extract_tb(cause.__traceback__)[-1]
@@ -94,7 +94,8 @@ class Holders:
 
 
 async def _request_check(process: trio.Process) -> bytes | None:
-    """Asks a process for a check. Returns its line, or None if it has exited."""
+    """Asks a holder process to check its locks. Returns the line with its answer, or None if the process has
+    exited."""
     assert process.stdin is not None
     assert process.stdout is not None
     try:
@@ -118,7 +119,8 @@ async def start_holders(
     prefix: str = "",
 ) -> AsyncIterator[Holders]:
     """Runs processes of ``program``, with ``clients`` holders in total, for the duration of a ``with`` block.
-    Then it kills them, so their locks expire with their sessions. Raises OSError."""
+    The processes are killed when the block exits, so their locks expire with their sessions. Raises
+    OSError."""
     async with AsyncExitStack() as stack:
         directory, processes = stack.enter_context(temporary_directory()), []
         for first in range(0, clients, clients_each):

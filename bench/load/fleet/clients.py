@@ -1,4 +1,4 @@
-"""Connects and registers many clients of Quorate in one process. It runs on trio and on asyncio."""
+"""Connects and registers many Quorate clients in one process. The module works with both trio and asyncio."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from quorate.router.client.client import Client, connect
 from quorate.router.slots import slot_of_name
 
 CLIENT_SECONDS: Final = 0.05
-"""The timeout of a load grows by this for each client."""
+"""The seconds that are added to a load's timeout for each client."""
 MAX_CONCURRENT_CLIENTS: Final = 64
 """How many clients of a process make their first calls, or check their locks, at the same time."""
 _WRITE_EVERYWHERE: Final = ("write", "mixed", "counter-map", "multimap", "kv", "transfer")
 _READ_EVERYWHERE: Final = ("read", "read-sequential")
-"""Workloads in which a caller's random keys may lead it to every group."""
+"""The workloads whose random keys may send a caller to every group."""
 
 
 @asynccontextmanager
@@ -39,7 +39,8 @@ async def connected(
 
     async def hold_client(*, task_status: TaskStatus[Client]) -> None:
         async with connect(url, session_timeout=session_timeout) as client:
-            # Thousands of clients that connect at once would time out, and retry.
+            # Wait until this client has connected. If thousands of clients connected at once, they would time
+            # out and retry.
             with expect_answer():
                 shard_map = await client.shard_map()
             raise_limit_for_clients(number, len(shard_map.nodes))  # The URL may name only some nodes.
@@ -58,9 +59,9 @@ async def register(
     prefix: str,
     preparation: Preparation,
 ) -> None:
-    """Makes the first calls of each client, which cost more than later ones: a client connects to a node at
-    its first call there, and registers with a group at its first write. Caller ``n`` uses client ``n %
-    len(clients)``."""
+    """Warms up each client by making its first calls, which cost more than later ones. A client connects to a
+    node on its first call to that node, and registers with a group on its first write to that group. Caller
+    ``n`` uses client ``n % len(clients)``."""
     with preparation.expect_answer():
         names = await find_name_in_each_group(clients[0], prefix)
     limiter = anyio.Semaphore(MAX_CONCURRENT_CLIENTS)
@@ -82,7 +83,8 @@ async def register(
 
 
 async def find_name_in_each_group(client: Client, prefix: str) -> list[str]:
-    """Names of pinned maps, one in each group that has slots."""
+    """Returns one name of a pinned map for each group that owns slots. The name hashes to a slot of that
+    group."""
     shard_map = await client.shard_map()
     groups = set(shard_map.owners)
     name_by_group: dict[int, str] = {}

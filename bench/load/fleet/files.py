@@ -1,4 +1,5 @@
-"""Checks that the load and the servers may open enough files for a number of clients."""
+"""Checks that the open-file limits of the load generator and the servers are high enough for a given number
+of clients."""
 
 from __future__ import annotations
 
@@ -10,9 +11,9 @@ from quorate.bench.load.runs.fanout import ensure_open_file_limit
 from quorate.bench.load.runs.recording import LoadFailed
 
 _OTHER_FILES: Final = 200
-"""Open files of a load besides the connections of its clients."""
+"""The number of files that a load generator needs besides its clients' connections."""
 _SERVER_FILES: Final = 1024
-"""Open files that a server keeps for its store and its peers."""
+"""The number of files that a server needs for its store and its peers."""
 
 
 def raise_limit_for_clients(count: int, connections: int = 3) -> None:
@@ -22,10 +23,11 @@ def raise_limit_for_clients(count: int, connections: int = 3) -> None:
 
 
 def check_servers(pids: Iterable[int], clients: int, flag: str = "--clients") -> None:
-    """Raises LoadFailed if a server's open-file limit is too low for one connection from each client. The
-    clients that it refuses would wait forever."""
-    # All clients share one IP address, and a Quorate node allows one address 90% of its connections. A node
-    # with a low open-file limit reserves three quarters of that limit for its own files.
+    """Raises LoadFailed if a server's open-file limit is too low for one connection from each client. Without
+    this check, refused clients would wait forever."""
+    # All clients share one IP address, and a Quorate node lets a single address use at most 90% of its
+    # connections. If its open-file limit is low, a node reserves three quarters of the limit for its own
+    # files.
     connections = clients + clients // 9 + 1
     needed = min(connections + _SERVER_FILES, 4 * connections)
     for pid in pids:

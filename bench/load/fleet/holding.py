@@ -1,13 +1,13 @@
-"""Measures servers while many clients hold a lock each: when all is idle, and when servers exit.
+"""Measures servers while many clients each hold a lock. It covers both an idle cluster and server restarts.
 
 Besides the usual results, it reports:
 
 - ``servers_cores``: the CPU use of all servers while the clients are idle
-- ``per_client_bytes``: the growth of their resident memory since before the first client, for each client
+- ``per_client_bytes``: how much the servers' resident memory grew with the clients, divided by their number
 - ``served_s``: the time from the exit of a node until every client has read its lock linearizably
 - ``serving_s``: the time from the start of the new process until it serves, to within 0.2 s
-- ``locks_lost``: the locks that the client or the cluster considers lost, once sessions have had time to
-  expire. A lost lock does not change the exit code
+- ``locks_lost``: the number of locks that the client or the cluster considers lost, after sessions had time
+  to expire. A lost lock does not change the exit code
 
 If there are several restarts, the longest times are reported.
 """
@@ -35,23 +35,24 @@ from quorate.bench.load.runs.sampling import command_line, read_usage, resident_
 from quorate.bench.load.runs.workloads import WORKLOADS
 
 EXPIRY_SECONDS: Final = SESSION_SECONDS + 2.0
-"""After this time, a session that is no longer renewed has lost its lock."""
+"""The time after which a session that is no longer renewed has lost its lock."""
 CHECK_SECONDS: Final = 60.0
 """The base timeout for all clients to check their locks. ``CLIENT_SECONDS`` is added for each client."""
 EXIT_SECONDS: Final = 60.0
 """How long a server may take to exit after a signal."""
 _EXIT_POLL_SECONDS: Final = 0.005
 _POLL_SECONDS: Final = 0.2
-"""The interval between searches for a restarted server. Polling more often would take CPU time from the
-clients that reconnect."""
+"""The interval between polls for a restarted server. Polling more often would take CPU time away from the
+reconnecting clients."""
 
 
 async def measure(
     system: System, arguments: LoaderArguments, on_begin: Callable[[], None], ended: Callable[[], None]
 ) -> Load:
-    """Runs a workload of lock holders. Each second for which one idle client held its lock counts as one
-    operation. Latencies are those of the checks after a server exited, or in ``hold`` of the last check.
-    Raises LoadFailed or OSError, possibly in an exception group."""
+    """Runs a workload of lock holders. One idle client holding its lock for one second counts as one
+    operation. The reported latencies come from the lock checks after each server exit. The ``hold`` workload
+    stops no server, so it reports the latencies of the final check. Raises LoadFailed or OSError, possibly in
+    an exception group."""
     shape, pids = arguments.shape, arguments.pids
     ends_servers = WORKLOADS[shape.workload].ends_servers
     if (pids or ends_servers) and len(pids) != len(system.addresses):
@@ -104,10 +105,10 @@ class Fleet:
         self.served_s = 0.0
         """The longest time from the exit of a server until all clients were answered."""
         self.serving_s = 0.0
-        """The longest time from the start of a new process until it served."""
+        """The longest time that a restarted server took from its start until it was serving."""
 
     async def check(self) -> Checked:
-        """Has every client check its lock. Raises LoadFailed, possibly in an exception group."""
+        """Makes every client check its lock. Raises LoadFailed, possibly in an exception group."""
         with trio.move_on_after(self._check_seconds):
             result = await self._holders.check()
             self.errors += result.errors

@@ -25,7 +25,7 @@ from quorate.router.client.client import connect
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """A running cluster, as the lock-holder loads need to see it."""
+    """Describes a running cluster to the lock-holder loads."""
 
     program: Sequence[str]
     """The command line that starts a process of lock holders."""
@@ -36,7 +36,7 @@ class System:
     serves: Callable[[str], Awaitable[bool]]
     """Returns whether the server at an address is serving."""
     clients_each: int = CLIENTS_PER_PROCESS
-    """The most clients of one process."""
+    """The maximum number of clients in one holder process."""
 
 
 def _make_quorate_system(holders_module: str, clients_each: int, url: str) -> System:

@@ -36,8 +36,8 @@ SETTLE_SECONDS: Final = 10.0
 
 
 def measure_rates(options: Options) -> Iterator[AtRate]:
-    """Measures the peak throughput, and then fixed rates at given percentages of it, on one cluster. Errors
-    of the loads propagate."""
+    """Measures the peak throughput of a cluster. Then measures the same cluster at fixed rates, which are
+    given as percentages of that peak. Errors of the loads propagate."""
     shape = options.write_shape(PEAK_CALLERS)
     with options.cluster() as cluster:
         say(f"load: the peak, {PEAK_CALLERS} callers for {options.seconds:g} s")
@@ -94,7 +94,7 @@ def measure_idle(options: Options) -> Iterator[Idle]:
 
 
 class LatencyWindows:
-    """Latencies by the second in which calls were answered."""
+    """Collects latencies in one-second windows. A call belongs to the second in which it was answered."""
 
     def __init__(self, seconds: int) -> None:
         self._began = 0.0

@@ -1,4 +1,5 @@
-"""Reads from RocksDB's files how much write-ahead logs grew, and when flushes and compactions ran."""
+"""Inspects RocksDB's files to find out how much the write-ahead logs grew, and when flushes and compactions
+ran."""
 
 from __future__ import annotations
 
@@ -12,8 +13,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 POLL_SECONDS: Final = 0.02
-"""How often file sizes are polled. After its last write, a write-ahead log exists for longer than this, until
-its rows are flushed, so its final size is always seen."""
+"""The interval between polls of the file sizes. RocksDB keeps a finished write-ahead log until its rows are
+flushed. That takes longer than this interval, so a poll always sees the log's final size."""
 _EVENT: Final = re.compile(r"EVENT_LOG_v1 (\{.*\})")
 KINDS: Final = ("flush", "compaction")
 
@@ -56,7 +57,7 @@ class WalGrowth:
 
 
 class Job(NamedTuple):
-    """A flush or a compaction. Times are those of ``time.time``."""
+    """A flush or a compaction. The times are ``time.time`` values."""
 
     kind: str
     """One of ``KINDS``."""

@@ -1,6 +1,6 @@
 """Measures a data set ten times the usual size, on three nodes whose memory is smaller than their state.
 
-One node is stopped while the others are filled, so that it receives everything by snapshots. A few callers
+One node is stopped while the data is written, so it must later catch up from snapshots. A few callers
 write to a small map meanwhile.
 """
 
@@ -42,10 +42,10 @@ VALUE_BYTES: Final = 100
 MAPS: Final = ("words", "more")
 """The names of two maps, which each hold half of the entries."""
 DISK_BYTES_PER_ENTRY: Final = 1000
-"""The disk space that one entry needs on three nodes together, before a compaction removes anything."""
+"""The disk space that one entry takes before any compaction, summed over the three nodes."""
 CREATORS: Final = 64
 EXTEND_BATCH: Final = 10_000
-"""Elements that one call appends."""
+"""The number of list elements that one call appends."""
 QUIET_SECONDS: Final = 3.0
 
 _Result = tuple[str, str, float]
@@ -177,8 +177,8 @@ class _ScaleRun:
                 raise SectionFailed("the list has a wrong element in its middle")
 
     async def _wait_until_quiet(self, url: str) -> None:
-        """Waits until the groups stop applying entries. After a clear or delete call has returned, further
-        log entries remove the rows."""
+        """Waits until the groups stop applying entries. A clear or delete call returns early, and later log
+        entries remove the rows."""
         before = -1
         async with connect(url) as client:
             while before != (applied := sum(one["applied"] for one in (await client.status())["groups"])):

@@ -1,4 +1,5 @@
-"""One node with a large state: time to write it, disk, memory, and the time to serve again."""
+"""Measures one node with a large state: the time to write the state, the disk and memory use, and the restart
+time."""
 
 from __future__ import annotations
 

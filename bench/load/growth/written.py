@@ -94,7 +94,8 @@ def measure(options: Options) -> Iterator[Written]:
 
 
 def measure_snapshot(options: Options) -> Iterator[CaughtUp]:
-    """Stops a node, writes to the others, and starts it again. Raises SectionFailed."""
+    """Stops one node, writes to the other nodes, and measures how the stopped node catches up after a
+    restart. Raises SectionFailed."""
     puts, value_bytes, keys, groups = options.missed
     say(f"snapshot: {puts:,} puts of {value_bytes:,} bytes while one of three nodes is away")
     with start_nodes(options.port, groups, parent=options.data) as cluster:

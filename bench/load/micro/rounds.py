@@ -1,8 +1,8 @@
-"""Rounds of a leading node and of a follower, as steps to measure.
+"""Microbenchmarks of the engine rounds of a leader and of a follower.
 
-Three engines on simulated disks serve a client that writes to every group with each frame. The input of
-one of them is recorded, and replayed on a new engine with a real store that is not synced. So only the rounds
-of that node are measured.
+Three engines on simulated disks serve one client. Each frame from the client writes to every group. The
+benchmark records the input of one engine, and replays it on a new engine whose store is real but never
+synced. Only the replay is measured, so the result covers the rounds of one node alone.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ INITIAL_CLUSTER: Final = InitialCluster(
 )
 TURN_MS: Final = 3
 TURNS_MAX: Final = 5_000
-"""The preparation fails if it waits for more than this many turns."""
+"""The maximum number of turns that the setup waits for a condition before it fails."""
 
 Call = tuple[str, tuple[Any, ...]]
 """The name of an engine method, and its arguments."""
@@ -221,8 +221,8 @@ class Replay:
 
 
 def _make_rounds_step(node: NodeId, size: int) -> Callable[[int], Sample]:
-    """Returns a function that prepares a replay of a node's rounds, in each of which every group gets one
-    entry of ``size`` commands. The sample counts each entry as one command."""
+    """Returns a function that prepares a replay of a node's rounds. In each round, every group gets one log
+    entry that holds ``size`` commands. The results are reported per entry, not per command."""
 
     def prepare(count: int) -> Sample:
         cluster = ThreeNodes()

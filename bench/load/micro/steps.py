@@ -92,7 +92,7 @@ _FOUND: Final = struct.Struct(">QBH")
 
 
 class MemoryRows:
-    """Sorted rows in memory, in place of a store."""
+    """An in-memory substitute for a store, which keeps its rows sorted."""
 
     def __init__(self) -> None:
         self.rows: SortedDict[bytes, bytes] = SortedDict()
@@ -104,7 +104,7 @@ class MemoryRows:
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Rows in a range of keys."""
+        """Yields the rows from ``start`` up to, but not including, ``end``."""
         for key in self.rows.irange(start, end, (True, False), reverse):
             yield key, self.rows[key]
 
@@ -121,11 +121,11 @@ class MemoryRows:
 
 
 class Session:
-    """Builds the command records of one client session, which has opened a map in one slot."""
+    """Builds the command records of one client session. The session opens a map in one slot."""
 
     def __init__(self, ask: Callable[[bytes], bytes], slot: SlotId = SLOT, salt: bytes = b"") -> None:
-        """``ask`` submits a record and returns its answer. ``salt`` is the cluster's salt for hashing names
-        to slots."""
+        """``ask`` submits a record and returns its answer. ``salt`` is the value that the cluster uses when
+        it hashes names to slots."""
         self._ask: Final = ask
         self._slot: Final = slot
         self._salt: Final = salt
@@ -176,8 +176,8 @@ class Session:
         ]
 
     def encode_put_batches(self, count: int, size: int) -> list[bytes]:
-        """Returns ``count`` puts that cycle through a thousand keys, as batch records of ``size`` puts
-        each."""
+        """Encodes ``count`` puts as batch records of ``size`` puts each. The puts cycle through a thousand
+        keys."""
         value = encode_value(VALUE)
         records: list[bytes] = []
         for start in range(0, count, size):
@@ -206,7 +206,7 @@ class Session:
         return records
 
     def encode_gets(self, count: int) -> list[bytes]:
-        """Returns ``count`` records of linearizable reads of the keys that :meth:`encode_puts` writes."""
+        """Returns ``count`` linearizable read records. They read the keys that :meth:`encode_puts` writes."""
         return [
             encode_query(
                 Query(
@@ -237,8 +237,9 @@ class Session:
         return [self._record(Queue.TYPE, primitive, op, [], body) for op, body in operations]
 
     def encode_lock_cycles(self, count: int) -> list[bytes]:
-        """Creates a lock, and returns records that alternately acquire and release it. They predict the
-        fencing tokens, so they must be the next commands that the group applies."""
+        """Creates a lock, and returns records that alternately acquire and release it. The release records
+        contain predicted fencing tokens, so the group must apply these records next, with no other command in
+        between."""
         primitive = self._open(Lock.TYPE)
         records: list[bytes] = []
         for token in range(self.revision + 1, self.revision + count, 2):
@@ -273,7 +274,8 @@ def _do_nothing() -> None:
 
 
 class Sample(NamedTuple):
-    """A prepared step. ``run`` does its work on a number of commands, and ``close`` cleans up."""
+    """A benchmark step that is ready to run. ``run`` processes ``commands`` commands, and ``close`` cleans
+    up."""
 
     run: Callable[[], None]
     commands: int
@@ -339,8 +341,8 @@ def _make_apply_step(size: int, *, decoded: bool) -> Callable[[int], Sample]:
 
 
 def _make_apply_batches_step(size: int) -> Callable[[int], Sample]:
-    """Returns a function that prepares the step of applying batches of ``size`` puts, each in its own
-    entry."""
+    """Returns a function that prepares a sample. The sample applies batches of ``size`` puts, with one batch
+    in each log entry."""
 
     def prepare(count: int) -> Sample:
         group = Group()
@@ -358,8 +360,8 @@ def _make_apply_batches_step(size: int) -> Callable[[int], Sample]:
 
 
 def _make_apply_records_step(make_records: Callable[[Session, int], list[bytes]]) -> Callable[[int], Sample]:
-    """Returns a function that prepares the step of applying the commands that ``make_records`` builds, such
-    as those of a counter, a queue or a lock."""
+    """Returns a function that prepares a sample. The sample applies the commands that ``make_records``
+    builds, such as counter, queue or lock commands."""
 
     def prepare(count: int) -> Sample:
         group = Group()
@@ -394,8 +396,8 @@ def _prepare_apply_and_flush(count: int) -> Sample:
 
 
 class FakeNode:
-    """A node as a client sees it, on a link in memory. It leads all groups, and answers every command at
-    once without applying it. Every query finds the same entry."""
+    """A fake node that a client reaches over an in-memory link. It leads all groups, and answers every
+    command at once without applying it. Every query returns the same entry."""
 
     is_lost = False
     queued_bytes = 0
@@ -489,8 +491,8 @@ class FakeNode:
 
 
 def _make_client_step(callers: int, *, reads: bool = False) -> Callable[[int], Sample]:
-    """Returns a function that prepares the step in which ``callers`` tasks of one client put or get, answered
-    by :class:`FakeNode`."""
+    """Returns a function that prepares a sample. In the sample, ``callers`` tasks of one client send puts or
+    gets to a :class:`FakeNode`."""
 
     async def dial(address: str) -> FakeNode:
         return FakeNode()

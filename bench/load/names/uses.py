@@ -1,4 +1,5 @@
-"""One typical use of a new name, for each type of primitive that needs no user-defined code."""
+"""For each type of primitive, one typical call that uses a new name. Types that need user-defined code are
+left out."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from quorate.router.client.client import connect
 from quorate.router.slots import slot_of_name
 
 _KEY_SPACE: Final = "", "etcd"
-"""The namespace and name of the keys that the nodes serve."""
+"""The namespace and name of the primitive that the nodes serve through the etcd API."""
 
 
 class EtcdCluster(DevCluster):
@@ -26,8 +26,8 @@ class EtcdCluster(DevCluster):
 
     @property
     def target(self) -> str:
-        """The addresses of the etcd API, separated by commas. The leader of the group with the keys comes
-        first."""
+        """The addresses of the etcd API, separated by commas. The first address belongs to the leader of the
+        group that stores the etcd keys."""
         leader = trio.run(_find_leader, super().target)
         return ",".join(sorted(self.etcd_addresses, key=lambda address: address != self._address_of(leader)))
 
@@ -36,7 +36,7 @@ class EtcdCluster(DevCluster):
 
 
 async def _find_leader(url: str) -> str:
-    """The name of the node that leads the group with the keys."""
+    """Returns the name of the leader of the group that stores the etcd keys."""
     with trio.fail_after(ANSWER_SECONDS):
         async with connect(url, tls=parse_url(url).tls) as client:
             while True:

@@ -1,4 +1,4 @@
-"""Checks which parts of the other systems are installed, and how to install the rest."""
+"""Checks whether the other systems are installed, and tells the user how to install what is missing."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ INSTALL_SERVERS_HINT: Final = "run `make install-peers` as root"
 INSTALL_CLIENTS_HINT: Final = "run `make install-peers`"
 
 InstallCheck = Callable[[], str | None]
-"""A check that returns why something cannot be used and what to install, or None if it can be used."""
+"""A function that checks a prerequisite. It returns None if the prerequisite is met, and otherwise a message
+that says what to install."""
 
 
 def make_program_check(name: str, package: str) -> InstallCheck:
@@ -29,8 +30,8 @@ def make_module_check(name: str, package: str) -> InstallCheck:
 
 
 def make_file_check(path: Path, what: str, how: str = INSTALL_CLIENTS_HINT) -> InstallCheck:
-    """Returns a check that a built or packaged file exists. ``what`` states the problem, and ``how`` the
-    remedy."""
+    """Returns a check that the file ``path`` exists. If the file is missing, the check's message is made from
+    ``what``, the problem, and ``how``, the remedy."""
     return lambda: None if path.exists() else f"{what} ({path}): {how}"
 
 

@@ -1,5 +1,5 @@
-"""Shared parts of the load generators for other systems. Their clients run on asyncio or on threads, as
-their users run them."""
+"""Shared parts of the load generators for other systems. Each system's client runs on asyncio or on threads,
+whichever is usual for that client."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ not count as latency."""
 def measure_threads(
     arguments: LoaderArguments, calls: Sequence[Call], failures: Failures, begun: Callable[[], None]
 ) -> Load:
-    """Repeats each call on its own thread for the warm-up, calls ``begun``, and measures. Raises
-    LoadFailed."""
+    """Repeats each call on its own thread, first to warm up and then to measure. Calls ``begun`` when the
+    measurement begins. Raises LoadFailed."""
     if arguments.warm_up:
         _drive_threads(calls, arguments.shape.rate, arguments.warm_up, failures)
     begun()
@@ -84,15 +84,16 @@ def _repeat(call: Call, pace: Pace, tally: CallTally, failures: Failures) -> Non
 
 
 def make_board(arguments: LoaderArguments) -> fanout.Board:
-    """Returns a board that records the changes that the watchers receive. Raises LoadFailed if there are
-    several writers, because the board identifies a change only by its sequence number."""
+    """Returns a ``Board``, which records the changes that the watchers receive. Raises LoadFailed if there
+    are several writers, because the board identifies a change only by its sequence number."""
     if arguments.shape.callers != 1:
         raise LoadFailed("fanout takes one caller here")
     return fanout.Board(arguments.shape.watchers)
 
 
 async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: Operation) -> Load:
-    """One caller puts while the board's watchers receive its changes. Raises LoadFailed or TimeoutError."""
+    """Measures the ``fanout`` workload: one caller repeats ``put``, and the watchers on ``board`` receive the
+    changes. Raises LoadFailed or TimeoutError."""
     numbers = count()
 
     async def write(caller: int) -> int:
@@ -104,11 +105,11 @@ async def measure_fanout(arguments: LoaderArguments, board: fanout.Board, put: O
 
 @dataclass(frozen=True, slots=True)
 class RecoveryHooks:
-    """The system-specific functions of the ``recovery`` workload. Their addresses are those in
-    ``--target``."""
+    """The system-specific functions of the ``recovery`` workload. The addresses passed to these functions
+    come from ``--target``."""
 
     put: Callable[[int], Awaitable[object]]
-    """Writes the key with this number."""
+    """Writes the key that has the given number."""
     leads: Callable[[str], bool]
     """Returns whether the server at an address is the leader. Raises OSError if it does not answer."""
     serves: Callable[[str], bool]
@@ -132,7 +133,7 @@ async def measure_recovery(arguments: LoaderArguments, hooks: RecoveryHooks) -> 
 
 
 async def find_leader(leads: Callable[[str], bool], addresses: Sequence[str]) -> int:
-    """The index of the address whose server leads. Raises LoadFailed if none does."""
+    """Returns the index of the leader's address in ``addresses``. Raises LoadFailed if there is no leader."""
     for index, address in enumerate(addresses):
         if await anyio.to_thread.run_sync(probe_server, leads, address):
             return index

@@ -1,4 +1,4 @@
-"""Starts NATS servers with JetStream. They sync every two minutes, not each write."""
+"""Starts NATS servers with JetStream. JetStream syncs to disk every two minutes, not after each write."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from quorate.bench.harness.servers import Servers, make_directory, node_names
 
 
 def start_pipeline(directory: Path, nodes: int) -> Servers:
-    """Starts a cluster. Only the leader, its last process, accepts clients."""
+    """Starts a cluster. The leader is started last, and only the leader accepts clients."""
     names = node_names(nodes)
     ports = find_free_ports(nodes)
     servers = Servers(directory)
@@ -25,7 +25,8 @@ def start_pipeline(directory: Path, nodes: int) -> Servers:
 
 
 def command(data: Path, port: int, followers: list[int] | None = None) -> list[str]:
-    """The command line of a follower, or of the leader of ``followers``."""
+    """Returns the command line of a node. The node is a follower if ``followers`` is None. Otherwise it is
+    the leader, and ``followers`` lists the followers' ports."""
     base_command = bench_command("peers.pipeline", "--directory", str(data), "--port", f"{port}")
     return (
         base_command if followers is None else [*base_command, "--followers", ",".join(map(str, followers))]

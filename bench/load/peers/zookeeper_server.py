@@ -13,7 +13,8 @@ from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import CountingServers, Servers, make_directory, node_names, said
 
 JARS: Final = Path(os.environ.get("ZOOKEEPER_JARS", "/usr/share/java"))
-"""Where Debian puts ``zookeeper.jar``, which refers to the other jars that it needs."""
+"""The directory in which Debian installs ``zookeeper.jar``. That jar refers to the other jars that ZooKeeper
+needs."""
 CLASSPATH: Final = f"{JARS}/zookeeper.jar:{JARS}/slf4j-simple.jar"
 HEAP: Final = "-Xmx1000m"
 """The Java heap limit, the same as in ZooKeeper's own scripts."""
@@ -109,8 +110,8 @@ def _send_command(address: str, word: str) -> str:
 
 
 def zookeeper_version() -> str:
-    """Returns the versions, such as ``ZooKeeper 3.8.0, java 17.0.15``. The number is left out for a part that
-    is not installed."""
+    """Returns the versions of ZooKeeper and Java, such as ``ZooKeeper 3.8.0, java 17.0.15``. If either is not
+    installed, its version number is left out."""
     names = " ".join(path.name for path in JARS.glob("zookeeper-[0-9]*.jar"))
     match = re.search(r"zookeeper-(\d[\d.]*\d)\.jar", names)
     java = re.search(r'version "([^"]+)"', said([find_program("java") or "java", "-version"]))

@@ -15,7 +15,8 @@ from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind
 
 UNANSWERED_MAX: Final = 500
-"""The most handshakes that may be unanswered at once. At this limit, new connections are delayed."""
+"""The maximum number of unanswered handshakes. At this limit, new connections wait until a handshake is
+answered."""
 ANSWER_SECONDS: Final = 30.0
 """A node must answer a HELLO within this time."""
 _KIND_OFFSET: Final = 4
@@ -23,7 +24,7 @@ _KIND_OFFSET: Final = 4
 
 
 class ChurnResult(NamedTuple):
-    """Measurements of connections that were opened, and closed after the handshake."""
+    """Measurements of a series of short connections, each closed right after its handshake."""
 
     connections: int
     seconds: float
@@ -35,14 +36,16 @@ class ChurnResult(NamedTuple):
 
 
 class Dialler:
-    """Opens connections to the given nodes round-robin. As a context manager, it closes them on exit."""
+    """Opens connections to the given nodes round-robin. As a context manager, it closes the connections on
+    exit."""
 
     def __init__(self, addresses: Sequence[tuple[str, int]]) -> None:
         self._addresses: Final = addresses
         self._hello: Final = encode_hello("pressure")
         self._epoll: Final = select.epoll()
         self._handshakes: Final[dict[int, tuple[socket.socket, float]]] = {}
-        """The connections that still wait for WELCOME, with their start times, by file descriptor."""
+        """Maps the file descriptor of each connection that still waits for WELCOME to its socket and its
+        start time."""
         self._idle_sockets: Final[list[socket.socket]] = []
         self._slowest = 0.0
 

@@ -7,7 +7,7 @@ Start with ``runner.py``, which runs a plan:
 - ``workers.py``, ``adding.py``: spread a load over processes, and add up their results
 - ``sampling.py``, ``machine.py``, ``results.py``: resource use, the host, and the files of results
 
-A load generator runs in a process of its own. Start with ``loader.py``, the one for Quorate:
+A load generator runs in a process of its own. Start with ``loader.py``, Quorate's load generator:
 
 - ``recording.py``, ``histograms.py``, ``progress.py``: the parts that all load generators share
 - ``loops.py``, ``operations.py``, ``choices.py``: callers, the calls they repeat, and their random choices

@@ -1,7 +1,7 @@
-"""Adds up loads that ran at the same time: those of several processes, or of several hosts.
+"""Adds up the results of loads that ran at the same time in several processes or on several hosts.
 
-Percentiles come from the sum of the histograms. Throughput counts from the first start to the last end, so
-loads that overlap only in part never claim a rate that the cluster did not serve.
+Percentiles come from the sum of the histograms. Throughput is computed over the time from the earliest start
+to the latest end. This keeps it from being overstated when the loads overlap only in part.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.bench.load.runs.histograms import INTERVAL_DIGITS, latency_fields, 
 from quorate.bench.load.runs.results import Calls, Failed, Interval, Load, Measurement, Run, Shape
 
 _OVERLAP_MIN: Final = 0.9
-"""Loads that ran together for a smaller share of the time get a warning."""
+"""The result gets a warning if the loads overlapped for less than this share of the total time."""
 
 
 def add_loads(loads: Sequence[Load]) -> Load:
@@ -53,7 +53,7 @@ def add_loads(loads: Sequence[Load]) -> Load:
 
 
 def _start_offsets(loads: Sequence[Load]) -> list[float]:
-    """When each load began, in seconds after the first."""
+    """Returns the start time of each load, in seconds after the earliest start."""
     times = [load.began_at for load in loads if load.began_at is not None and load.latencies]
     if len(times) < len(loads):
         raise ValueError("it has no histogram or no start time; only loads of calls in Python record both")
@@ -86,8 +86,8 @@ def _add_series(loads: Sequence[Load], starts: Sequence[float], seconds: float) 
 
 
 def add_runs(runs: Sequence[Run]) -> Run:
-    """The sum of the runs of one command on several hosts. A measurement that a host lacks counts as failed.
-    Raises ValueError if the runs cannot be added."""
+    """Adds up the runs that several hosts made with the same command. A measurement counts as failed if any
+    host lacks it. Raises ValueError if the runs cannot be added."""
     hosts = len(runs)
     steps: defaultdict[tuple[str, Shape, int], list[Load]] = defaultdict(list)
     for run in runs:

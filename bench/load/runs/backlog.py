@@ -1,7 +1,8 @@
-"""The backlog of the workloads ``drain`` and ``drain-transact``. It runs on trio and on asyncio.
+"""Prepares the backlog of tasks for the workloads ``drain`` and ``drain-transact``. The module works with
+both trio and asyncio.
 
-All tasks are submitted before the warm-up, so that submitting them counts neither in the workers' results nor
-in the servers' costs. A short trial run estimates how many tasks the workers will need.
+All tasks are submitted before the warm-up, so submitting them does not affect the workers' results or the
+servers' costs. A short trial run estimates how many tasks the workers will need.
 """
 
 from __future__ import annotations
@@ -23,15 +24,16 @@ from quorate.router.client.openers import Openers
 
 TRIAL_SECONDS: Final = 0.5
 MARGIN: Final = 3
-"""The backlog is large enough for workers that are this many times as fast as in the trial run."""
+"""A safety factor for the size of the backlog. The backlog suffices even if the workers run this many times
+as fast as in the trial run."""
 
 
 @asynccontextmanager
 async def fill_backlog(
     client: Openers, workers: Sequence[Operation], arguments: LoaderArguments
 ) -> AsyncIterator[list[Operation]]:
-    """Fills the backlog, and clears the remaining tasks when the block exits. Yields the workers' operations,
-    which raise LoadFailed rather than wait for a task."""
+    """Fills the backlog, and clears the remaining tasks when the block exits. Yields the workers' operations.
+    If the backlog runs out, they raise LoadFailed instead of waiting for a task."""
     jobs, preparation = client.work_queue(arguments.prefix + BACKLOG), Preparation.from_arguments(arguments)
     batch = [value_of(arguments.shape)] * SUBMIT_MAX
 
@@ -60,8 +62,8 @@ async def fill_backlog(
 
 
 async def _measure_rate(workers: Sequence[Operation], max_tasks: int) -> float:
-    """Returns the workers' tasks per second, from a short trial run that takes at most ``max_tasks``
-    tasks."""
+    """Runs the workers briefly, and returns how many tasks they complete per second. The trial uses up at
+    most ``max_tasks`` tasks."""
     began, taken = time.perf_counter(), 0
 
     async def repeat(worker: Operation) -> None:

@@ -18,7 +18,8 @@ T_co = TypeVar("T_co", covariant=True)
 ZIPF_EXPONENT: Final = 0.99
 """The key of rank ``n`` has the weight ``1 / n ** 0.99``, as in YCSB."""
 _POOL_BYTES: Final = 8 << 20
-"""Random values are slices of a pool, which is far larger than the blocks that servers compress."""
+"""The size of the pool of random bytes from which values are sliced. The pool is far larger than the blocks
+that servers compress, so the values stay incompressible."""
 
 
 def key_chooser(shape: Shape, caller: int) -> Callable[[], str]:
@@ -72,7 +73,7 @@ class MixedOperation(Generic[T_co]):
     def __init__(
         self, shape: Shape, caller: int, read: Callable[[], T_co], write: Callable[[], T_co]
     ) -> None:
-        # Seeded differently from the callers' key choices.
+        # This seed differs from the seed of the caller's key choices.
         self._draw: Final = random.Random(f"kind {caller}").random
         self._read_share: Final = shape.read_share
         self._calls: Final = {"read": read, "write": write}

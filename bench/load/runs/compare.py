@@ -1,14 +1,14 @@
-"""Compares two runs, or two systems of one run, with a verdict on each figure (a metric such as throughput or
-p99).
+"""Compares two runs, or two systems within one run, and gives a verdict on each figure. A figure is a metric
+such as throughput or p99 latency.
 
 A figure has changed if the confidence interval of its ratio excludes 1, and the ratio exceeds the threshold;
-see ``ratios.py``. The systems of one run get the same 95 % interval as in a report. Two runs get a 99 %
-interval: comparing them is a test for regressions, which many figures must pass at once. A figure that may be
-0 has no ratio, and has changed if its ranges do not overlap.
+see ``ratios.py``. Comparing two systems within one run uses the same 95 % interval as a report. Comparing two
+runs uses a 99 % interval, because it is a regression test that many figures must pass at once. A figure that
+may be 0 has no ratio. Such a figure has changed if its old and new ranges do not overlap.
 
-Failures are never treated as noise. A higher mean of failures over the repeats is worse, whatever the
-threshold and the number of repeats. The exception: failed calls on both sides of a workload that kills
-servers.
+Failures are never treated as noise. The side with more failures per repeat is worse, whatever the threshold
+and the number of repeats. There is one exception. If a workload kills servers and both sides have failed
+calls, those calls are judged like any other figure.
 """
 
 from __future__ import annotations
@@ -61,14 +61,14 @@ class FigureComparison:
     """The comparison of one metric that both sides measured."""
 
     subject: str
-    """The system. If two systems are compared, the one that is not the base."""
+    """The name of the system. When two systems are compared, this names the system that is not the base."""
     shape: Shape
     figure: str
     old: Spread
     new: Spread
     verdict: Verdict
     ratio: Ratio | None = None
-    """The new side divided by the old one."""
+    """The ratio of the new value to the old value."""
 
     @property
     def change(self) -> float | None:
@@ -128,8 +128,8 @@ def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison
     comparison = Comparison(STRICT_CONFIDENCE, notes=list(_describe_differences(old, new)))
     old_figures, new_figures = _collect_figures(old), _collect_figures(new)
     if new.max_p99_ms is not None:
-        # A rate search overloads the system on purpose, and a faster system is overloaded at rates that the
-        # old run never tried. So failed calls at those rates do not count.
+        # A search for the highest rate overloads the system on purpose. A faster system is overloaded at
+        # rates that the old run never tried, so failed calls at those rates do not count.
         for key in new_figures.keys() - old_figures.keys():
             new_figures[key].pop(FAILED.name, None)
     for key in sorted(
@@ -142,7 +142,8 @@ def compare_runs(old: Run, new: Run, threshold: float = THRESHOLD) -> Comparison
 
 
 def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Comparison:
-    """Compares ``base``, as the new side, with each other system of a run."""
+    """Compares the system ``base`` with each other system of a run. In the result, ``base`` is the new side
+    and the other system is the old side."""
     comparison = Comparison(
         USUAL_CONFIDENCE, notes=[f"{one.name}: {one.note}" for one in run.subjects if one.note]
     )
@@ -209,8 +210,8 @@ def _judge_failures(name: str, shape: Shape, old: Spread, new: Spread, threshold
 
 
 def _collect_figures(run: Run) -> dict[tuple[str, Shape], dict[str, Spread]]:
-    """Returns the metrics that can be better or worse, by system and load. Loads whose repeats all failed are
-    included."""
+    """Returns the metrics that can get a verdict, by system and load. A load is included even if all its
+    repeats failed."""
     figures = {
         (load.subject, load.shape): {
             name: spread for name, spread in load.figures.items() if more_is_better(name) is not None

@@ -45,8 +45,8 @@ class MeasuredResults(Protocol):
 
 
 def render_table(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
-    """Renders an HTML table from cells that are already HTML. A cell that begins with ``<t`` brings its own
-    ``<td>`` or ``<th>`` tag; the others are wrapped in one."""
+    """Renders an HTML table from cells that are already HTML. A cell that begins with ``<t`` already has its
+    ``<td>`` or ``<th>`` tag. All other cells get such a tag here."""
 
     def render_row(cells: Iterable[str], tag: str) -> str:
         return "<tr>" + "".join(c if c.startswith("<t") else f"<{tag}>{c}</{tag}>" for c in cells) + "</tr>"

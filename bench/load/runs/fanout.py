@@ -1,12 +1,12 @@
-"""The ``fanout`` workload: writers, and many watchers that receive every event. It runs on trio and on
-asyncio.
+"""The ``fanout`` workload: writers make changes, and many watchers each receive every event. The module works
+with both trio and asyncio.
 
-An operation is an event that reached a watcher. A latency is the time from a write until the last watcher has
-its event. The measurement ends when every watcher has every event.
+Each delivery of an event to a watcher counts as one operation. A latency is the time from a write until the
+last watcher has its event. The measurement ends when every watcher has every event.
 
-In a fixed-rate load, the latency of a write that finds no free writer counts from when it was due. That of
-any other write counts from when it begins, because the timers of Python, Go and Java are late by different
-amounts, up to a millisecond.
+In a fixed-rate load, a write may have to wait for a free writer. Its latency then counts from when it was
+due. The latency of any other write counts from when it really begins. This keeps timer delays out of the
+results; they are up to a millisecond, and differ between Python, Go and Java.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ from quorate.bench.load.runs.results import Load, Shape
 SETTLE_SECONDS: Final = 60.0
 """How long to wait for the last events to reach all watchers."""
 _MORE_FILES: Final = 200
-"""Open files of the process besides the watchers' connections."""
+"""The number of files that the process needs besides the watchers' connections."""
 
 
 class Board:
-    """How many events each watcher has received, and when the last watcher received each event. All watchers
-    receive them in the same order."""
+    """Tracks how many events each watcher has received, and when each event reached the last watcher. All
+    watchers receive the events in the same order."""
 
     def __init__(self, watchers: int) -> None:
-        """Raises LoadFailed if the process may not open so many connections."""
+        """Raises LoadFailed if the open-file limit does not allow one connection for each watcher."""
         ensure_open_file_limit(watchers + _MORE_FILES)
         self._received: Final = [0] * watchers
         self._watchers_by_count: Final = Counter({0: watchers})
-        """For each number of received events, how many watchers have received exactly that many."""
+        """Maps an event count to the number of watchers that have received exactly that many events."""
         self.arrival_times: Final = array("d")
         """For each event, the time at which it reached the last of the watchers."""
         self._awaited_count = 0
@@ -77,8 +77,8 @@ class Board:
 
 
 Put = Callable[[int], Awaitable[int]]
-"""A function that writes once for the caller with the given number. It returns a number that orders the write
-among all writes."""
+"""A function that takes a caller's number and makes one write for that caller. It returns the write's
+position in the order of all writes."""
 
 
 async def measure(board: Board, put: Put, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:

@@ -1,8 +1,8 @@
-"""Idle watchers: clients that watch a key which never changes. It runs on trio and on asyncio.
+"""Idle watchers are clients that watch a key that never changes. The module works with both trio and asyncio.
 
-They run in a separate process, since the packets that they receive would slow down a Python load generator.
-That process is a load generator with ``--idle-watchers``. It prints ``watching`` when all watches are open,
-and runs until the harness kills it. It exits if a watch ends, or if its standard input is closed.
+The watchers run in a separate process, since the packets that they receive would slow down a Python load
+generator. That process is a load generator with ``--idle-watchers``. It prints ``watching`` when all watches
+are open, and runs until the harness kills it. It exits if a watch ends, or if its standard input is closed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Callers that repeat their calls, in a closed loop or at a fixed rate. It runs on trio and on asyncio."""
+"""Callers that repeat their calls, in a closed loop or at a fixed rate. The module works with both trio and
+asyncio."""
 
 from __future__ import annotations
 
@@ -35,12 +36,13 @@ Failures = tuple[type[Exception], ...]
 GRACE_SECONDS: Final = 60.0
 """How long to wait for the outstanding calls after a measurement ends."""
 SILENCE_SECONDS: Final = 10.0
-"""The outstanding calls are abandoned before ``GRACE_SECONDS`` if none of them completes for this long."""
+"""If no outstanding call completes for this long, the calls are abandoned without waiting for
+``GRACE_SECONDS``."""
 INTERRUPT_SECONDS: Final = 2.0
 """How long to wait for the outstanding calls after an interrupt."""
 BUSY_SHARE: Final = 0.9
-"""A load generator counts as the bottleneck if it uses or waits for a CPU for more than this share of the
-time."""
+"""The threshold at which a load generator counts as the bottleneck. It applies to the share of the time that
+the generator runs on a CPU or waits for one."""
 BUSY_WARNING: Final = (
     f"the load may be the bottleneck: its process used or awaited a CPU over {BUSY_SHARE:.0%} of the time;"
     " give it more CPUs, with --processes or on other hosts"
@@ -51,7 +53,7 @@ FEW_CALLERS_WARNING: Final = (
 _CHECKS_PER_SECOND: Final = 4
 """How often a load checks for an interrupt."""
 _CLOCK_MONOTONIC: Final = 1
-"""Linux's number of the clock that ``time.perf_counter`` reads."""
+"""The Linux id of the clock that ``time.perf_counter`` reads."""
 
 
 async def measure(
@@ -62,8 +64,8 @@ async def measure(
     *,
     ended: Callable[[], None] = lambda: None,
 ) -> Load:
-    """Repeats the operations for the warm-up, calls ``begun``, measures, and calls ``ended``. SIGINT ends the
-    measurement early. Raises LoadFailed."""
+    """Runs the operations repeatedly, first to warm up and then to measure. Calls ``begun`` before the
+    measurement, and ``ended`` after it. SIGINT ends the measurement early. Raises LoadFailed."""
     shape, worker = arguments.shape, arguments.worker
     rate = None if shape.rate is None else shape.rate / shape.processes
     # Stagger the worker processes' schedules, or else their calls would arrive in bursts.
@@ -81,8 +83,8 @@ async def measure(
         begun()
         tally = await measurement.run(arguments.seconds, _print_tick if worker is None else send_tick, delay)
         ended()
-        # Computing the results can take seconds, so it runs in a thread while the clients renew their
-        # sessions.
+        # Computing the results can take seconds. Do it in a thread, so that the clients can keep renewing
+        # their sessions.
         return await anyio.to_thread.run_sync(tally.to_load)
 
 
@@ -95,8 +97,9 @@ async def drive_callers(
 ) -> CallTally:
     """Repeats each of the operations, with one caller for each, and waits for their last answers.
 
-    At a fixed rate, a call begins when it is due, whether earlier ones were answered or not. Any idle caller
-    makes it. Its latency counts from when it was due, so it includes the wait for an idle caller.
+    At a fixed rate, a call begins when it is due, whether or not earlier calls have been answered. Any idle
+    caller may make the call. Its latency counts from when it was due, so it includes the wait for an idle
+    caller.
     """
     return await CallerPool(operations, rate, failures).run(seconds)
 
@@ -162,7 +165,7 @@ class CallerPool:
     async def _supervise(
         self, pace: Pace, began: float, report: Callable[[Tick], None], scope: anyio.CancelScope
     ) -> None:
-        """Reports each second, acts on an interrupt, and cancels the calls that stay unanswered."""
+        """Reports progress once a second, handles interrupts, and cancels calls that stay unanswered."""
         seen, step = self.seen, 1 / _CHECKS_PER_SECOND
         reported_second, calls_ended, active_at = 0, 0, began
         while True:
@@ -230,7 +233,8 @@ def _busy_seconds() -> float:
 
 
 class DueCalls:
-    """Hands each call to an idle caller when it is due, or to the first that becomes idle."""
+    """Hands each due call to an idle caller. If all callers are busy, the call goes to the first caller that
+    becomes idle."""
 
     def __init__(self, callers: int) -> None:
         self._callers: Final = callers
@@ -246,8 +250,8 @@ class DueCalls:
     async def schedule(
         self, pace: Pace, capacity: Callable[[], int], record_delay: Callable[[float], None]
     ) -> None:
-        """Queues each call when it is due, until the last one. ``capacity`` returns how many calls could have
-        begun by now. ``record_delay`` is called with the seconds by which each call was queued late."""
+        """Queues each call of the schedule ``pace`` when it is due. ``capacity`` returns how many calls could
+        have begun by now. For each call, ``record_delay`` receives how many seconds late it was queued."""
         scheduled = 0
         with self.scheduling, closing(Alarm()) as alarm:
             while (due := pace.next(time.perf_counter())) is not None:
@@ -262,7 +266,7 @@ class DueCalls:
                     self._idle.popleft().set()
 
     async def wait_until_idle(self) -> None:
-        """Waits until every caller waits for a call."""
+        """Waits until all callers are idle."""
         if len(self._idle) < self._callers:
             self._all_idle = anyio.Event()
             await self._all_idle.wait()
@@ -299,8 +303,8 @@ class _Timer(ctypes.Structure):
 class Alarm:
     """A file descriptor that becomes readable at a given time, to within tens of microseconds.
 
-    The timers of event loops are rounded up to whole milliseconds, which would add to every latency. Raises
-    OSError where the system has no such timers.
+    It replaces the event loop's timers, which round up to whole milliseconds and would add to every latency.
+    Raises OSError if the system does not support ``timerfd``.
     """
 
     def __init__(self) -> None:

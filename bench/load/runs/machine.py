@@ -20,8 +20,8 @@ _PAGE: Final = b"x" * 4096
 
 
 def describe_host(directory: Path) -> MachineInfo:
-    """Describes this host, and the disk that holds the existing ``directory``. Briefly writes there to time
-    syncs. Raises OSError."""
+    """Describes this host, and the disk that holds ``directory``. The directory must exist, because a
+    temporary file is written there to measure the sync time. Raises OSError."""
     return MachineInfo(
         cpu=_read_cpu_model(),
         cores=len(os.sched_getaffinity(0)),

@@ -1,5 +1,5 @@
-"""Summarizes the repeats of each measurement: medians, ranges and ratios of metrics (here called figures),
-and totals of failures."""
+"""Summarizes the repeats of each measurement. It computes the median, range and ratios of each metric, and
+adds up the failures. This package calls a metric a *figure*."""
 
 from __future__ import annotations
 
@@ -73,14 +73,14 @@ FAILED: Final = Figure("failed %", False, _failed_percent)
 FIGURES: Final = (THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED)
 """The metrics that every workload has. Some loads report others in addition."""
 GENERATOR_DELAY: Final = "load's own delay, p99 ms"
-"""The name of the metric for how late the load generator starts calls. It says nothing about the measured
-system, so it gets no verdict."""
+"""The name of the metric that shows how late the load generator starts its calls. This metric says nothing
+about the measured system, so it is never rated better or worse."""
 BETTER: Final = "better"
 WORSE: Final = "worse"
 FAILED_REPEATS: Final = "failed repeats %"
 LOCKS_LOST: Final = "locks_lost"
 FAILURE_FIGURES: Final = (FAILED_REPEATS, FAILED.name, LOCKS_LOST)
-"""The names of the metrics for which a single bad repeat matters, so that a median would mislead."""
+"""The names of the failure metrics. Even one bad repeat matters for these, so their median would mislead."""
 _MORE_IS_BETTER_BY_SUFFIX: Final = {
     "_per_s": True,
     "_s": False,
@@ -91,8 +91,8 @@ _MORE_IS_BETTER_BY_SUFFIX: Final = {
     "_cores": False,
     "_lost": False,
 }
-"""For each name suffix of an additional metric, whether more is better. Metrics with other suffixes get no
-verdict."""
+"""Maps the name suffix of a workload-specific metric to whether a higher value is better. Metrics with other
+suffixes are not rated."""
 _HEADLINES: Final = {
     "recovery": "gap_s",
     "election": P50.name,
@@ -175,7 +175,7 @@ def _figures_of(measurement: Measurement) -> dict[str, float]:
 
 
 def more_is_better(name: str) -> bool | None:
-    """Whether a higher value of the named metric is better. None if the metric gets no verdict."""
+    """Whether a higher value of the named metric is better. None if the metric is not rated."""
     standard_figure = next((figure for figure in FIGURES if figure.name == name), None)
     if standard_figure is not None:
         return standard_figure.more_is_better
@@ -194,7 +194,8 @@ def headline_figure(shape: Shape) -> str:
 
 
 def ratio_by_repeat(system: Medians, base: Medians, figure: str) -> Ratio | None:
-    """Returns the ratio of a system's metric to the base's, pairing the repeats of one run that both have."""
+    """Returns the ratio of the metric ``figure`` on ``system`` to the same metric on ``base``. Both must come
+    from the same run. Their repeats are paired by number, and a repeat that only one side has is ignored."""
     numerators, denominators = (
         {one.repeat: _figures_of(one).get(figure) for one in side.measurements} for side in (system, base)
     )
@@ -203,7 +204,8 @@ def ratio_by_repeat(system: Medians, base: Medians, figure: str) -> Ratio | None
 
 
 def with_ratios(run: Run) -> Run:
-    """Returns a copy of the run that includes the ratios of each other system to the first one."""
+    """Returns a copy of the run with ``ratios`` filled in. Each ratio compares a system with the run's first
+    system."""
     loads = group_repeats(run.measurements)
     bases = {load.shape: load for load in loads if load.subject == loads[0].subject}
     ratios = [
@@ -225,7 +227,7 @@ def with_ratios(run: Run) -> Run:
 
 
 def verdict_on(figure: str, ratio: Ratio) -> str:
-    """Returns the verdict that ``ratio`` supports for the system in its numerator."""
+    """Returns the verdict, such as better or worse, for the system in the numerator of ``ratio``."""
     if not ratio.is_clear:
         return "too few repeats" if ratio.interval is None else "no clear difference"
     return BETTER if (ratio.times > 1) is more_is_better(figure) else WORSE
@@ -233,7 +235,7 @@ def verdict_on(figure: str, ratio: Ratio) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Failures:
-    """The failures with one reason, in all repeats of one load on one system."""
+    """Counts the failures that share one reason, over all repeats of one load on one system."""
 
     subject: str
     shape: Shape
@@ -244,8 +246,8 @@ class Failures:
 
 
 def count_failures(measurements: Iterable[Measurement], failed: Iterable[Failed]) -> list[Failures]:
-    """Counts the failed repeats, failed calls and lost locks, by system, load and reason. Tables, pages and
-    comparisons all list these."""
+    """Counts the failed repeats, failed calls and lost locks, by system, load and reason. Terminal tables,
+    HTML pages and comparisons all use these counts."""
     counts: dict[tuple[str, Shape, str, str], Counter[int]] = {}
 
     def add(result: Measurement | Failed, noun: str, reason: str, count: int) -> None:

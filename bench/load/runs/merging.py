@@ -22,7 +22,7 @@ from quorate.bench.load.runs.results import Failed, Measurement, Run, Shape, Sub
 from quorate.bench.load.runs.shapes import shape_order
 
 BASE: Final = "quorate"
-"""The system that others are compared with, unless the user names another."""
+"""The default base system, with which all other systems are compared."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +72,8 @@ class MergedRuns:
         return self.by_load.get((subject, shape))
 
     def ratio(self, subject: str, shape: Shape) -> tuple[Ratio, str] | None:
-        """Returns the ratio of a system's main metric to the base's, and the verdict on it. Returns None for
-        the base itself, and if either side lacks the metric or measured 0."""
+        """Returns the ratio of a system's main metric to the base system's, and a verdict on that ratio.
+        Returns None if ``subject`` is the base itself, or if either system lacks the metric or measured 0."""
         system, base, figure = self.find(subject, shape), self.find(self.base, shape), headline_figure(shape)
         if (
             system is None
@@ -95,8 +95,8 @@ class MergedRuns:
 
 
 def merge(runs: Sequence[Run], base: str) -> MergedRuns:
-    """Merges runs. If two runs measured a system with the same load, or in different versions, it is treated
-    as two systems, and the later one gets its run's number in its name."""
+    """Merges runs. Two runs may have measured the same system with the same load, or in different versions.
+    That system is then listed twice, and the later entry gets its run's number in its name."""
     subjects: dict[str, SubjectInfo] = {}
     measurements: list[Measurement] = []
     failed: list[Failed] = []
@@ -137,8 +137,8 @@ def merge(runs: Sequence[Run], base: str) -> MergedRuns:
 def _assign_names(
     number: int, run: Run, subjects: dict[str, SubjectInfo], earlier: Sequence[Measurement | Failed]
 ) -> dict[str, str]:
-    """Maps the names of a run's systems to their merged names, which differ from those of earlier runs where
-    needed."""
+    """Maps each system name of ``run`` to its name in the merged results. A name gets the run's number as a
+    suffix if it would otherwise clash with an earlier run."""
     earlier_loads = {(one.subject, one.shape) for one in earlier}
     results: list[Measurement | Failed] = [*run.measurements, *run.failed]
     measured_again = {one.subject for one in results if (one.subject, one.shape) in earlier_loads}

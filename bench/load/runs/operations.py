@@ -27,14 +27,14 @@ ENTRIES: Final = "bench-entries"
 ACCOUNTS: Final = "bench-accounts"
 BACKLOG: Final = "bench-backlog"
 WRITES_OF_TEN: Final = 1
-"""How many of every ten acquisitions of the read-write lock are for writing."""
+"""How many out of every ten acquisitions of the read-write lock take the write lock."""
 PERMITS: Final = 8
 """Permits of the semaphore that all callers share."""
 HISTORY_SECONDS: Final = 10
 """How long the key space keeps its history."""
 SHOPS: Final = PARTITIONS_DEFAULT
-"""How many placement keys the ``transaction`` workload spreads its primitives over. The map of ``write`` has
-equally many partitions."""
+"""The number of placement keys over which the ``transaction`` workload spreads its primitives. It equals the
+number of partitions of the map in the ``write`` workload."""
 _BATCH_BYTES: Final = 1 << 18
 _BARE_KEYS_PER_CALL: Final = 2000
 """How many keys one call writes while preparing a load, if the keys have tiny values or none."""
@@ -83,8 +83,8 @@ async def prepare(
 def open_entries(
     client: Openers, shape: Shape, read: ReadLevel = LINEARIZABLE, *, name: str = ENTRIES
 ) -> Map:
-    """Opens the map that the read and write workloads use. It has the default number of partitions, or one
-    for each group if there are more groups than that."""
+    """Opens the map that the read and write workloads use. The map has the default number of partitions. If
+    the cluster has more groups than that, the map has one partition for each group."""
     if shape.groups <= PARTITIONS_DEFAULT:
         return client.map(name, read=read)
     partitions = min(PARTITIONS_MAX, shape.groups)
@@ -99,8 +99,8 @@ def open_accounts(client: Openers, shape: Shape) -> Map:
 
 
 def make_operation(client: Openers, url: str, shape: Shape, caller: int, prefix: str = "") -> Operation:
-    """Returns the call that the given caller repeats. Raises KeyError if the workload is not a repeated
-    call."""
+    """Returns the operation that caller number ``caller`` repeats. Raises KeyError if the workload does not
+    consist of one repeated operation."""
     factories = {
         "write": _make_write,
         "read": _make_read,
@@ -147,7 +147,8 @@ def _make_read(client: Openers, shape: Shape, caller: int) -> Operation:
 
 
 def _make_mixed(client: Openers, shape: Shape, caller: int) -> Operation:
-    # Reads get a different seed. With the same one, a caller would read and write the same sequence of keys.
+    # Reads get a different seed than writes. Otherwise a caller would read and write the same sequence of
+    # keys.
     return MixedOperation(
         shape, caller, _make_read(client, shape, caller + shape.callers), _make_write(client, shape, caller)
     )
