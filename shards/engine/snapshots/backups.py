@@ -230,9 +230,10 @@ class Backups:
         return True
 
     def open(self, now_ms: int, driver: GroupDriver, cut: int, reply: Callable[[bytes], object]) -> bool:
-        """Opens a cursor for a cut, on a group that this node leads. ``reply`` is called in a later round
-        with the encoded :class:`StateHead`, or with no bytes if the leadership ends first. Returns False,
-        without a reply, if too many backups are running."""
+        """Opens a cursor on a group that this node leads, as part of the cut (consistent backup of all
+        groups) with the id ``cut``. ``reply`` is called in a later round with the encoded :class:`StateHead`,
+        or with no bytes if the leadership ends first. Returns False, without a reply, if too many backups are
+        running."""
         if cut not in self._cuts:
             if self._is_full:
                 return False
