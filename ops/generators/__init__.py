@@ -1,12 +1,13 @@
-"""Writes the files with "generated" in their paths, for ``make generated``. No client or node imports this.
+"""Code generators for ``make generated``. They write every file that has "generated" in its path. Clients and
+nodes never import this package.
 
 The async client and its handles are the only definition of the API. ``model.py`` reads their sources, and
 the generators translate that model:
 
 - ``openers.py``: ``client.map()`` and the like, and the public names for type checkers
 - ``blocking.py``: the classes of the blocking client
-- ``status_page.py``: the page of status fields. It and ``commands_page.py`` share ``help_markdown.py``
-- ``grpc_schema.py``: the gRPC API as data, with the exceptions in ``grpc_rules.py``. From that schema,
+- ``status_page.py``: the page of status fields. Like ``commands_page.py``, it uses ``help_markdown.py``
+- ``grpc_schema.py``: the gRPC API as data. Special cases are in ``grpc_rules.py``. From that schema,
   ``specification.py`` writes the ``.proto`` file, and ``go.py`` and ``java.py`` write the typed methods
 - ``api_page.py``, ``types_page.py`` and ``errors_page.py``: those pages in ``docs/reference/``
 

@@ -35,7 +35,8 @@ def files(generator: str) -> dict[Path, str]:
 
 
 def main() -> None:
-    """Writes all files, and removes the Java classes that no longer exist."""
+    """Runs every generator and writes its files. Deletes generated Java files that no generator produces any
+    more."""
     obsolete = set(JAVA_FOLDER.glob("*.java"))
     for generator in GENERATORS:
         for path, text in files(generator).items():

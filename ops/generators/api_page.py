@@ -1,7 +1,7 @@
 """Writes ``docs/reference/api.generated.md``, the reference of the Python API, from the docstrings.
 
-Signatures come from the functions, not from the model, so that they show a default's value and not the name
-of an internal constant.
+Signatures come from ``inspect``, not from the parsed source in ``model.py``. They therefore show each
+default's value, and not the name of an internal constant.
 """
 
 from __future__ import annotations
@@ -264,8 +264,8 @@ class Page:
         self._errors: Final = public_errors()
         """The public errors, which are documented on a separate page."""
         self._described_in: Final[dict[Any, str]] = {}
-        """The class under which each member was first described. Classes that inherit the member link
-        there."""
+        """Maps each member's origin to the first class whose section describes the member. Other classes that
+        inherit the member link to that section."""
 
     def text(self) -> str:
         types = [type_info.handle for type_info in TYPES]
@@ -367,17 +367,18 @@ def async_classes() -> dict[str, type]:
 
 
 def shared_members(kind: type) -> set[str]:
-    """Returns the names of a blocking class's members that its async counterpart or a public blocking base
-    class also has."""
-    # `Items` stands for every blocking iterator but only for some async ones, so it is documented in full.
+    """Returns the names of the members that need no description under the blocking class ``kind``. These are
+    the members of its async counterpart, and of its public blocking base classes."""
+    # The blocking class `Items` replaces several async iterator classes, not just the async `Items`. So list
+    # all its members.
     async_class = object if kind is quorate.blocking.Items else async_classes().get(kind.__name__, object)
     bases = [base for base in kind.__mro__[1:] if hasattr(quorate.blocking, base.__name__)]
     return {member.name for one in (async_class, *bases) for member in members(one)}
 
 
 def blocking_names() -> list[str]:
-    """Returns the names of the functions of ``quorate.blocking``, and of its classes that have members that
-    their async counterparts lack."""
+    """Returns the names in ``quorate.blocking`` that need their own entry: all functions, and each class that
+    has more members than its async counterpart."""
     exports = {name: getattr(quorate.blocking, name) for name in dir(quorate.blocking) if name[0] != "_"}
     functions = [name for name, value in exports.items() if inspect.isfunction(value)]
     classes = [name for name, value in exports.items() if inspect.isclass(value)]

@@ -146,8 +146,8 @@ class Writer:
         self.classes[class_model.name] = "".join(parts)
 
     def _bases(self, kind: type) -> list[str]:
-        """Returns the base classes of the blocking class. Generates each base that has public members, and
-        replaces any other base by its own bases."""
+        """Returns the base classes for the blocking version of ``kind``. If a base has public members, this
+        also generates that base. If a base has none, this skips it and uses the base's parents."""
         base_names: list[str] = []
         module = class_of(kind).module
         for base, node in zip(kind.__bases__, class_of(kind).bases or [ast.Name("object")], strict=False):
@@ -156,7 +156,7 @@ class Writer:
             elif not is_ours(base):
                 continue
             elif is_handwritten(base):
-                # Its type argument is a class that must be written first.
+                # The base's type argument is a class, so generate that class first.
                 if isinstance(node, ast.Subscript):
                     self._write_class(module.resolve(_class_name(node.slice)))
                 base_names.append(self._translate_type(node, module))
@@ -353,14 +353,15 @@ def _members(class_model: Class) -> list[Variable | Method]:
 
 
 def _element(node: ast.expr | None, container: str) -> ast.expr | None:
-    """The ``T`` of ``container[T]``; None for other types."""
+    """Returns ``T`` if ``node`` is the type ``container[T]``, and None otherwise."""
     return node.slice if isinstance(node, ast.Subscript) and ast.unparse(node.value) == container else None
 
 
 # --- Docstrings --------------------------------------------------------------------------------------
 
 _DOC_REPLACEMENTS: Final = (
-    # A thread's `with` block cannot be cancelled, so describe how a loss shows instead.
+    # A thread's `with` block cannot be cancelled, so the blocking docs say how the thread notices a lost
+    # lock.
     (
         r"the block is cancelled and SessionLost raised",
         "``grant.lost`` is true then, and leaving the block raises SessionLost",
@@ -369,7 +370,7 @@ _DOC_REPLACEMENTS: Final = (
     (r"which raises SessionLost, or if", "and leaving the block raises SessionLost, or if"),
     (r" In a cancelled block that may take up to a second.", ""),
     (r" Wrap it in ``contextlib.aclosing`` if you leave the loop early.", ""),
-    # The rest only removes async syntax and event loop terms.
+    # The remaining entries only remove async syntax and event loop terms.
     (r"\ban ``async with``", "a ``with``"),
     (r"\basync (with|for)\b", r"\1"),
     (r"\bawait ", ""),
@@ -383,10 +384,11 @@ _DOC_REPLACEMENTS: Final = (
     (r"\btasks\b", "threads"),
 )
 _TASK_REPLACEMENT_COUNT: Final = 2
-"""How many entries at the end of ``_DOC_REPLACEMENTS`` replace "task", in the event loop's sense, with
+"""The number of entries at the end of ``_DOC_REPLACEMENTS`` that turn "task" (as in an asyncio task) into
 "thread"."""
 _WORK_QUEUE_MODULE: Final = "quorate.primitives.types.work_queue.handle"
-"""In this module's docstrings, "task" means a work queue's task, so it must not become "thread"."""
+"""The module of the work queue's handle. In its docstrings, "task" means a queued job, so the generator must
+not change that word to "thread"."""
 
 
 def _translate_docstring(text: str, indent: int, module: Module) -> str:
@@ -406,7 +408,7 @@ def _translate_docstring(text: str, indent: int, module: Module) -> str:
 
 
 def _rewrap(text: str, width: int) -> str:
-    """Wraps again each paragraph that the replacements have made wider than ``width``."""
+    """Rewraps each paragraph that has a line longer than ``width``. Leaves code blocks unchanged."""
     paragraphs = text.split("\n\n")
     for index, paragraph in enumerate(paragraphs):
         is_code = "```" in paragraph

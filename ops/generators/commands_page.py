@@ -1,7 +1,7 @@
 """Writes ``docs/reference/commands.generated.md`` from the commands in ``ops/commands``.
 
-Each command gets its usage, its ``--help`` text, and its notes. Notes are for what is too long for
-``--help``, such as tables and examples. They are written in the docstring of the command's module:
+Each command gets its usage, its ``--help`` text, and its notes. Notes are extra text that is too long for
+``--help``, such as tables and examples. They come from the docstring of the command's module:
 
 - The first paragraph begins with the command, as in ``quorate member``. The page leaves it out.
 - The other paragraphs are that command's notes. A line such as ``## member add`` begins the notes of another
@@ -48,7 +48,8 @@ class SharedOptions(NamedTuple):
     title: str
     text: str
     samples: Mapping[str, str]
-    """Maps a sample command to the names of the shared options whose help is taken from that command."""
+    """The shared options, given by example. Each key is a command that has the options, and each value lists
+    their names. The page takes the options' help texts from that command."""
 
     @property
     def link(self) -> str:
@@ -82,10 +83,12 @@ SHARED: Final = (
     ),
 )
 OMITTED_FROM_USAGE: Final = ("--together", "--read", "--show-position")
-"""Usage lines leave out these options and the common ones, which nearly every line would have."""
+"""Options that usage lines omit, because nearly every line would have them. The common options are omitted
+too."""
 OBVIOUS_ARGUMENTS: Final = {"map put": ("key", "value"), "lock run": ("command",)}
-"""Arguments whose standard help the page omits from the commands of primitives. Each key is a sample command
-that supplies that help."""
+"""Arguments that need no explanation in the commands of primitives. Each key is a sample command, and each
+value lists argument names. The page omits an argument if its help text equals the one in the sample
+command."""
 
 
 def files() -> dict[Path, str]:
@@ -114,7 +117,8 @@ def index(program: App, sections: Mapping[str, list[str]]) -> Iterator[str]:
 
 
 def read_notes() -> dict[str, list[str]]:
-    """Returns the notes of all modules, by the words of their command."""
+    """Collects the extra documentation from the module docstrings in ``ops/commands``. Returns its paragraphs
+    by command, such as ``"member add"``."""
     notes: dict[str, list[str]] = {}
     for path in sorted((ROOT / "ops" / "commands").rglob("*.py")):
         # Examples have tabs, which `__doc__` loses from Python 3.13 on.
@@ -189,7 +193,8 @@ def is_setting(command: Command, option: Argument) -> bool:
 
 
 def is_obvious(command: Command, argument: Argument, helps: Mapping[str, str]) -> bool:
-    """Whether an argument's help would only repeat what the page says about all types."""
+    """Whether the page can omit an argument's help, because the section on options for primitives already
+    explains the argument."""
     if all(found.commands != command.path.split()[1] for found in TYPES):
         return False
     return argument.field == "name" or (argument.field, helps.get(argument.field)) in obvious_helps()
@@ -226,8 +231,8 @@ def items_of(shared: SharedOptions) -> list[str]:
 
 @cache
 def shared_items() -> dict[str, SharedOptions]:
-    """Maps the list item of each shared option to its set of shared options. A command's option counts as
-    shared only if its item is identical."""
+    """Maps the Markdown list item of each shared option to the section that documents it. A command's option
+    counts as shared only if it produces exactly the same list item."""
     items: dict[str, SharedOptions] = {}
     for shared in SHARED:
         for words, names in shared.samples.items():

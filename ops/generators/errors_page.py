@@ -56,7 +56,7 @@ OTHER_EXITS: Final = {
     "QueueFull": f"; {CONDITION} from `quorate queue offer`",
     **dict.fromkeys(("SessionLost", "Deposed"), f"; {LOST} if it stopped the program of a `run` command"),
 }
-"""The errors that some commands catch, to give them another exit code."""
+"""Extra text for the "Exit code" line of each error that some commands report with a different exit code."""
 STATUSES: Final = {code: name for name, code in vars(Status).items() if type(code) is int}
 
 

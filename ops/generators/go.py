@@ -40,8 +40,8 @@ _CURSORS: Final = {
     "Log.tail": "newLogCursor",
     "Log.consume": "newLogCursor",
 }
-"""Listings that can resume on a new stream, each with the function in ``cursors.go`` that tracks where to
-resume."""
+"""The streaming methods that can resume after their stream breaks. Each maps to the function in
+``cursors.go`` that tracks the resume position."""
 _LEASE_FIELDS: Final = ("held", "until", "ticket")
 
 
@@ -101,8 +101,8 @@ class _Writer:
         self._dependencies: Final = Dependencies(schema)
         self._options: Final[dict[str, list[Field]]] = {}
         for message in schema.messages.values():
-            # Transact's last parameter is its steps, so it cannot take options. calls.go has a second method
-            # for its option instead.
+            # In Go, Transact's last parameter is the variadic list of steps, so it cannot also take variadic
+            # options. calls.go has a separate method for the one option.
             if message.role in ("request", "target") and message.name != "ClientServiceTransactRequest":
                 for field in _optional_fields(message.fields):
                     self._options.setdefault(_option_name(field), []).append(field)

@@ -1,5 +1,5 @@
-"""The parts of the gRPC API that cannot be derived from Python signatures: exceptions to the rules, and the
-session's messages."""
+"""The parts of the gRPC API that the generator cannot derive from Python signatures. These are the special
+cases, and the messages of the session service."""
 
 from __future__ import annotations
 
@@ -46,14 +46,15 @@ PYTHON_ONLY_ARGUMENTS: Final = frozenset(
         "__init__.reply_type",
     }
 )
-"""Arguments that the gRPC API omits because they only make sense in Python. As there is no ``default``, a
-missing result is an absent field."""
+"""Arguments that the gRPC API omits because they only make sense in Python. Instead of returning a
+``default``, the gRPC API leaves the result field absent."""
 INFORMATIONAL_FIELDS: Final = ("error",)
 """Optional text fields that are only for human readers, and so must never make a call fail. Clients fix their
 encoding and truncate them, and an older service may ignore them."""
 SESSION_MOVE_FIELDS: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
-"""Ping fields for moving a session to another node. They need no ``api_version``, because `is_movable` in the
-response says whether the service used them."""
+"""The fields of a ping that are used to move a session to another node. A client need not check
+``api_version`` before it sends them, because `is_movable` in the response shows whether the service supports
+them."""
 RESERVED: Final = frozenset(
     {
         "target",
@@ -104,7 +105,7 @@ RESERVED: Final = frozenset(
         "volatile",
     }
 )
-"""Names that no argument may have, because the API, Go or Java reserves them."""
+"""Words that the API, Go or Java reserves. The generator rejects an argument with one of these names."""
 SPLITTABLE_METHODS: Final = frozenset(
     {
         "get_many",
@@ -137,29 +138,31 @@ COMPARING_METHODS: Final = {
 values. The service compares bytes, but different bytes can decode to the same value of the client's type. So
 the client also reads the stored values and compares them itself."""
 RELEASING_METHODS: Final = frozenset({"release", "resign", "leave"})
-"""Methods that end a grant, and report success even if an earlier attempt has already ended it."""
+"""Methods that release a grant, such as a held lock. They are idempotent: a repeated call also reports
+success."""
 GRANT_ENDING_METHODS: Final = RELEASING_METHODS | {"complete", "fail", "complete_many"}
-"""Methods after which the program no longer holds the grants that it passed to them."""
+"""Methods that end a grant. After such a call, the program no longer holds the grants that it passed in."""
 SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
-"""Methods that take or end a grant, but that clients never resend, because the other parties may have counted
-the first attempt."""
+"""Barrier methods that clients never resend, although they resend other calls that acquire or release
+something. The barrier's other parties may already have counted the first attempt."""
 PROBE_METHOD: Final = "reach"
-"""The connectivity check. It only reads, and does not wait if no session can be opened."""
+"""The method that checks connectivity. It only reads. If no session can be opened, it fails instead of
+waiting."""
 READ_ONLY_METHODS: Final = (PROBE_METHOD, "exists", "position", "wait_for", "wait_for_change")
-"""Methods that only read although they take no ``read`` argument, so clients may resend them."""
+"""Read-only methods that have no ``read`` argument to mark them as such. Clients may resend them."""
 LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
 """Methods that read like ``get``, but offer no choice of the consistency level."""
 REPEATABLE: Final = ("Latch.wait",)
-"""Methods that wait in the cluster like calls that acquire something, but change nothing, so clients may
-resend them."""
+"""Methods that block in the cluster, as ``acquire`` does, but change nothing. Clients may resend them."""
 WAITING_METHODS: Final = ("wait_for", "wait_for_change", "send_all")
-"""Methods that acquire nothing but wait for the effect of another call. Clients must not queue later calls
-behind them."""
+"""Methods that block until another call has taken effect, and acquire nothing. A client must not make its
+later calls wait for these methods to finish."""
 COMPARED_BY_BYTES: Final = ("Multimap",)
-"""Primitive types that compare values by their encoded bytes, as all types compare keys."""
+"""Primitive types that compare values by their encoded bytes. (Keys are compared that way in every type.)"""
 
 VALUE_TYPES: Final = "[VMR]"
-"""A pattern for the type variables of values. The API has one type for all values."""
+"""A regular expression that matches the type variables for stored values. The gRPC API uses a single type for
+all of them."""
 API_TYPE_NAMES: Final = {
     "bool": "bool",
     "int": "int",
@@ -205,8 +208,8 @@ TYPE_OVERRIDES: Final = {
     "SortedMap.put_many.items": "Mapping[Key, Value]",
     "SortedMap.wait_for_change.revisions": "Mapping[Key, int]",
 }
-"""Types to use for the fields, arguments and results whose Python annotations are too vague, or more general
-than the API needs."""
+"""The types that the gRPC API uses instead of the Python annotations of certain fields, arguments and
+results. Those annotations are too vague or too general for the API."""
 UNIONS: Final = {
     "KvStep": {"put": "Put", "remove": "Remove", "get": "Get"},
     "KvStepResult": {"removed": "bool", "entry": "KvEntry", "page": "KvPage"},
@@ -278,8 +281,8 @@ ERRORS: Final = {
 """Errors that exist only in the gRPC API, each with its parent kind. Python uses built-in exceptions for
 them, or has no equivalent."""
 PYTHON_ERRORS: Final = ("ConditionFailed",)
-"""Errors that the gRPC API reports under the kind of their base class, because existing programs test for
-that kind."""
+"""Errors that have no kind of their own in the gRPC API. The API reports each one as its base class, because
+existing programs check for the base class."""
 ERROR_DOCS: Final = {
     "InvalidArgument": "An argument, value or setting is wrong, as the text says. The call took no effect.",
     "NotFound": "The element, entry or node that the call needs does not exist. The call took no effect.",
@@ -559,7 +562,7 @@ def uses_grants(schema: Schema, service: Service, method: Method) -> bool:
 
 
 def is_resent(schema: Schema, service: Service, method: Method) -> bool:
-    """Whether clients resend this write if its session moved to another node before the result arrived."""
+    """Whether clients resend this write if their session moves to another node before the result arrives."""
     if f"{service.name}.{method.name}" in SENT_ONCE:
         return False
     if uses_grants(schema, service, method):
@@ -568,15 +571,16 @@ def is_resent(schema: Schema, service: Service, method: Method) -> bool:
 
 
 class Comparison(NamedTuple):
-    """Where the request of a method in ``COMPARING_METHODS`` has the value that it looks for."""
+    """For a method in ``COMPARING_METHODS``: the method that reads the stored values, and the request's field
+    numbers for the key and the expected value."""
 
     reader: Method
     within: int
-    """The field number of the list whose elements hold the key and the value; 0 if the request holds them
-    directly."""
+    """The number of the request's list field, if each element of that list has a key and a value. It is 0 if
+    the key and the value are fields of the request itself."""
     key: int
-    """The field number of the key; 0 if there is no key. In the reader's request, the key is the field after
-    the target."""
+    """The field number of the key; 0 if there is no key. In the request of the ``reader`` method, the key
+    always comes directly after the ``target`` field."""
     value: int
 
 

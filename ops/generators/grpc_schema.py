@@ -86,7 +86,8 @@ def to_api_comment(text: str) -> str:
 
 
 class _Untyped(ast.NodeTransformer):
-    """Turns ``Entry[V]`` into ``Entry``, and ``V`` and ``V | None`` into ``Value``, which includes None."""
+    """Erases the type variables of values from an annotation. ``Entry[V]`` becomes ``Entry``. Both ``V`` and
+    ``V | None`` become ``Value``, which already includes None."""
 
     def visit_Subscript(self, node: ast.Subscript) -> ast.AST:
         is_ours = ast.unparse(node.value) not in _CONTAINERS
@@ -107,8 +108,8 @@ def _erase_value_types(annotation: ast.expr) -> ast.expr:
 
 
 def _methods(kind: type) -> dict[str, model.Method]:
-    """Returns the public methods of a class by name, its own before the inherited ones. For an overloaded
-    method, the last definition wins, which is the implementation."""
+    """Returns the public methods of a class by name. The class's own methods come first, then the inherited
+    ones. For an overloaded method, returns the implementation, which is the last definition."""
     methods: dict[str, model.Method] = {}
     for base in lineage(kind):
         declared = {one.name: one for one in base.methods}
@@ -123,8 +124,8 @@ def _parse_expression(text: str) -> ast.expr:
 
 
 class SchemaReader:
-    """Builds the schema by following the argument and return types of the methods of the client and of each
-    handle."""
+    """Builds the schema from the methods of the client and of each handle. It also adds every type that those
+    methods take or return."""
 
     def __init__(self) -> None:
         self._classes: Final = model.public_objects() | {"Listing": Listing, "Namespace": Namespace}
@@ -166,7 +167,8 @@ class SchemaReader:
 
     def _add_handle_service(self, kind: type, parent: str, opener: str, arguments: list[Field]) -> None:
         name = kind.__name__
-        if f"{name}Target" in self._messages:  # A subclass has inherited the opener.
+        # Several parent services have this child, so add the parent's name to make the name unique.
+        if f"{name}Target" in self._messages:
             name = parent + name
         fields = deepcopy(self._messages[f"{parent}Target"].fields) + arguments
         self._add(Message(f"{name}Target", "target", fields, f"Which {name} a call is for."))

@@ -26,8 +26,8 @@ _LITERAL: Final = re.compile(
 """Matches text that must be shown literally: quoted words, options, dashes, and words with symbols, such as
 variables and URLs. Markdown would alter some of it unless it is marked as code."""
 _UNBREAKABLE: Final = re.compile(r"\[[^]]+\]\([^)]+\)|`[^`]+`| (?=(?:\d+[.)]|[-+#]) )")
-"""Matches text in which a line must not break: links, inline code, and a space before a word that would begin
-a list."""
+"""Matches text in which a line must not break: links and inline code. It also matches a space before a list
+marker such as "1." or "-", because Markdown would start a list if the line broke there."""
 
 
 def help_to_paragraphs(text: str) -> list[str]:

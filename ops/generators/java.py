@@ -51,12 +51,12 @@ SCALARS: Final = {
 }
 """Maps each scalar type of the API to its Java type and its codec."""
 LATE_COMPONENT_DEFAULTS: Final = {"TaskInfo": '""'}
-"""Records that gained their last component after they were released, each with that component's default
-value."""
+"""Maps each Java record that gained a component after its first release to the default value of that new,
+last component."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 NEIGHBOUR_READS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
-"""Read methods that may return a different key from the one passed to them."""
+"""Read methods that return a neighbouring key, which may differ from the key in the request."""
 _TIMED_OUT_DOC: Final = "The time limit is over. The error says whether the call may have taken effect."
 _COMPUTE_TEMPLATE: Final = """\
 /**
@@ -168,8 +168,9 @@ def _java_name(name: str) -> str:
 
 
 def _find_request_kind(service: Service, method: Method) -> str:
-    """Returns the request kind with which the Python method is marked. If a service's opener is inherited,
-    its class is found by removing the parent's name from the front of the service's name."""
+    """Returns the request kind, such as read or write, that is declared on the matching Python method. Some
+    service names have the parent service's name as a prefix. This function strips that prefix to find the
+    Python class."""
     kind = getattr(quorate, service.name, None) or getattr(
         quorate, service.name.removeprefix(service.parent), None
     )
@@ -266,6 +267,7 @@ class _Writer:
         )
 
     def read(self, field: Field) -> str:
+        """Returns the Java expression that decodes ``field`` from a message."""
         return f"in.{field.label}({field.number}, {self.codec(field.type)})"
 
     def javadoc(self, text: str, tags: Iterable[str] = ()) -> str:
@@ -419,6 +421,7 @@ class _Writer:
             )
 
     def request(self, service: Service, method: Method, result: str) -> str:
+        """Returns the Java expression that builds the request for a method."""
         fields = self.messages[method.request].fields[1:]
         is_read = rules.is_read(self.schema, service, method) or method.name == rules.PROBE_METHOD
         plain_mode = "READ" if is_read or method.name in rules.READ_ONLY_METHODS else "WRITE"
@@ -427,7 +430,8 @@ class _Writer:
         chain += [self.argument_call(one, method.splits) for one in fields]
         turn = READ if is_read else _find_request_kind(service, method)
         if method.name == "compare_and_set":
-            turn = WRITE  # `compares` overrides this for a value that has several encodings.
+            # If the value has several possible encodings, the Java method `compares` overrides this kind.
+            turn = WRITE
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if method.name in rules.WAITING_METHODS:
@@ -474,8 +478,9 @@ class _Writer:
         return self.field_type(field), self.read(field)
 
     def method_variants(self, service: Service, method: Method) -> tuple[str, str, str]:
-        """Returns three Java variants of a method: one blocks, one returns a future, and one returns a
-        transaction step. Watches and listings have only the first."""
+        """Returns the source of three Java variants of a method: a blocking call, a call that returns a
+        future, and a transaction step. Watches and listings have only the blocking variant, so the other two
+        strings are empty."""
         fields = self.messages[method.request].fields[1:]
         doc, parameters = self.signature(fields, method.doc, "`timeout`")
         parameters.append("Option... options")
@@ -522,6 +527,7 @@ class _Writer:
     # --- Messages -------------------------------------------------------------------------------------
 
     def record(self, message: Message) -> str:
+        """Returns the source of the Java record for a message."""
         fields, record_type = message.fields, self.type(message.name)
         components = ",".join(f"\n    {self.field_type(one)} {_java_name(one.name)}" for one in fields)
         tags = [
@@ -536,8 +542,8 @@ class _Writer:
         )
 
     def legacy_constructor(self, message: Message) -> Iterator[str]:
-        """Yields the constructor that a record had before it gained its last component, if it is in
-        ``LATE_COMPONENT_DEFAULTS``."""
+        """If the record is in ``LATE_COMPONENT_DEFAULTS``, yields a backward-compatible constructor, which
+        omits the record's last component."""
         if message.name in LATE_COMPONENT_DEFAULTS:
             *fields, added = message.fields
             parameters = _join(f"{self.field_type(one)} {_java_name(one.name)}" for one in fields)

@@ -114,8 +114,8 @@ def format_family(family: Family[Any]) -> str:
 
 
 def etcd_metric_items() -> Iterator[str]:
-    """Yields a list item for each metric that is served under etcd's names. These metrics have no
-    declarations, so this function scrapes the probe handler with stubs in place of a node."""
+    """Yields a list item for each metric that is served under etcd's names. No table declares these metrics.
+    So this function builds the probe handler from stubs, and parses its ``/metrics`` page."""
     stub: Any = SimpleNamespace(headers=SimpleNamespace(member=0), leader=int, stored_bytes=int, changes=0)
     answer = Probes(stub, stub, stub, stub, stub, watches=int).page("/metrics")
     assert answer is not None

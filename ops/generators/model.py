@@ -1,8 +1,9 @@
 """The Python API as the generators see it: classes, with their fields, attributes and methods.
 
 The model comes from the sources. Run-time objects are not enough: they lack the docstrings of attributes,
-and compiled classes lose their annotations. Each module is parsed once, and types and defaults stay syntax
-trees, so no output depends on how the source is wrapped. Generators share the trees and must not change them.
+and compiled classes lose their annotations. Each module is parsed once. Types and default values are kept as
+syntax trees, so the output does not depend on line breaks in the source. Generators share the trees and must
+not change them.
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ class Method(NamedTuple):
     """The method's parameters, starting with ``self``."""
     returns: ast.expr
     decorators: list[str]
-    """The method's decorators, except ``single_request``, which changes neither the signature nor the
-    behaviour."""
+    """The method's decorators. The list omits ``single_request``, because that decorator changes neither the
+    signature nor the behaviour."""
     doc: str
     node: ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -75,8 +76,8 @@ class Module(NamedTuple):
     """Maps each imported name to the module that it comes from, and its name in that module."""
 
     def origin(self, name: str) -> tuple[str, str]:
-        """Returns the module from which this module gets ``name``, and the name that it has in that
-        module."""
+        """Returns the module that ``name`` is imported from, and the original name there. If ``name`` is not
+        imported, returns this module and ``name``."""
         return self.imports.get(name, (self.name, name))
 
     def resolve(self, name: str) -> Any:
@@ -87,7 +88,7 @@ class Module(NamedTuple):
 
 
 class Class(NamedTuple):
-    """The body of one class, without what it inherits."""
+    """A parsed class definition. It has only the class's own members, not the inherited ones."""
 
     name: str
     module: Module
@@ -159,7 +160,7 @@ def class_of(kind: type) -> Class:
 
 
 def read_variables(body: list[ast.stmt]) -> Iterator[Variable]:
-    """Yields the assignments among statements, each with the docstring below it."""
+    """Yields a Variable for each assignment in ``body``, with the docstring that follows the assignment."""
     for statement, next_statement in pairwise([*body, None]):
         if isinstance(statement, ast.Assign | ast.AnnAssign):
             target = statement.target if isinstance(statement, ast.AnnAssign) else statement.targets[0]

@@ -1,7 +1,8 @@
-"""Writes the parts of each registered type that type checkers and editors need.
+"""Generates static declarations for each primitive type, so that type checkers and editors can see them.
 
-Those parts are the type's method on a client, with the options of the handle's ``__init__``, and the type's
-names in ``quorate``.
+For each type, it writes the client method that opens a handle, such as ``client.map()``. That method takes
+the same options as the handle's ``__init__``. It also writes the imports of the type's public names into
+``quorate``.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ class TypedOpeners:
 '''
 PACKAGE_HEAD: Final = '"""The public names, for type checkers. Do not edit: ``make generated`` writes it."""'
 IMPORTED_NAMES: Final = ("Duration", "LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
-"""The names that options may use besides built-ins, since the generated file imports them."""
+"""The names that the generated file imports. The annotation and the default of a handle's option may use only
+these names and built-ins."""
 
 
 def files() -> dict[Path, str]:

@@ -111,8 +111,8 @@ def format_arguments(operation: Operation) -> str:
 
 
 def format_levels(operation: Operation, type_level: int) -> str:
-    """Formats the feature level that an operation needs, and any higher level that its newer arguments or
-    flags need."""
+    """Formats the feature level that an operation needs. If some of its arguments or flags need a higher
+    level, adds that level and their names."""
     level = max(operation.level, type_level)
     if operation.later_level <= level:
         return str(level)

@@ -20,15 +20,16 @@ _FLAG: Final = re.compile(r"(`[^`]*`|\]\([^)]*\))|(?<![\w-])(--[a-z][a-z-]*)")
 
 
 def page(source: str, *parts: str) -> str:
-    """Joins these paragraphs into a page, below a note that it is generated from ``source``. Write links to
-    other pages relative to the repository's root, so that the link checker can verify them in the source
-    files."""
+    """Joins ``parts`` into a Markdown page that starts with a "generated from ``source``" comment. Links in
+    ``parts`` must be relative to the repository's root, so that the link checker can verify them in the
+    Python source."""
     note = f"<!-- `make generated` writes this page from {source}. Do not edit. -->"
     return from_reference("\n\n".join([note, *filter(None, parts)])) + "\n"
 
 
 def from_reference(text: str) -> str:
-    """Rewrites links from the root of the repository for a page in ``docs/reference``."""
+    """Rewrites links that are relative to the repository's root, so that they work from a page in
+    ``docs/reference``."""
     return text.replace("](docs/reference/", "](").replace("](docs/", "](../")
 
 
@@ -74,7 +75,8 @@ def split_into_sections(
     items: Mapping[str, T], titles_by_first_name: Mapping[str, str]
 ) -> dict[str, list[T]]:
     """Splits named items into sections, keeping their order. ``titles_by_first_name`` maps the name of each
-    section's first item to the section's title, so a new item joins the section in which it is declared."""
+    section's first item to the section's title. Every other item belongs to the same section as the item
+    before it."""
     if [name for name in items if name in titles_by_first_name] != [*titles_by_first_name] or next(
         iter(items)
     ) not in titles_by_first_name:

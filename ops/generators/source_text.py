@@ -54,8 +54,8 @@ def _split_arguments(arguments: str) -> list[str]:
 
 
 def fill_lines(parts: list[str], indent: int) -> str:
-    """Packs parameters or arguments into as few lines as fit. A part that is too long for any line must be a
-    call, whose own arguments are then wrapped."""
+    """Packs parameters or arguments into as few lines as possible. If a part is too long for one line, it
+    must be a function call, and its arguments are wrapped in turn."""
     for index, part in enumerate(parts):
         if indent + len(part) + 1 > WIDTH:
             start, _, rest = part.partition("(")

@@ -52,8 +52,9 @@ _LABELS: Final = {"one": "", "optional": "optional ", "list": "repeated ", "dict
 
 
 def number_fields(schema: Schema, committed: Schema) -> None:
-    """Gives each field its committed number, or the next free one. Raises Unsupported for a change that
-    would break clients."""
+    """Assigns the protobuf field numbers in ``schema``. A field keeps the number that it has in
+    ``committed``, the schema in the repository. A new field gets the next free number. Raises Unsupported if
+    a change would break existing clients."""
     if lost := sorted(set(_client_contracts(committed)) - set(_client_contracts(schema))):
         raise Unsupported(
             f"clients rely on {'; '.join(lost[:5])}. Keep that, or if it is new: git restore {SCHEMA_FILE}"
@@ -70,10 +71,11 @@ def number_fields(schema: Schema, committed: Schema) -> None:
 
 
 def mark_new_fields(schema: Schema, committed: Schema) -> None:
-    """Gives the next API version to each field that is new in a message which clients already send.
+    """Sets ``since`` to the next API version for each field that was added to an existing request message.
 
-    Go and Java refuse to send such a field to an older service. They check only the optional arguments of
-    calls with one response, so a new field in any other place raises Unsupported."""
+    Go and Java refuse to send such a field to an older service. But they make this check only for the
+    optional arguments of non-streaming calls. So this function raises Unsupported for a new field anywhere
+    else."""
     methods = [method for service in committed.services for method in service.methods]
     checked = {method.request for method in methods if method.kind in ("plain", "taking")}
     sent = Dependencies(committed).of(*(method.request for method in methods))
@@ -131,7 +133,8 @@ def format_comment(text: str, prefix: str, width: int = 110) -> str:
 
 
 class Dependencies:
-    """Finds the types that a service or message is made of. Go and Java derive type variables from them."""
+    """Finds the types that a service or message uses. The Go and Java generators need them to decide which
+    type parameters to declare."""
 
     def __init__(self, schema: Schema) -> None:
         messages = schema.messages

@@ -1,8 +1,9 @@
 """Writes ``docs/reference/status.generated.md`` from the types that ``quorate status`` prints.
 
-A type's docstring introduces its table, and the docstring below a key is its meaning. A ``TypedDict`` in the
-functional syntax has no place for key docstrings, so its docstring ends with a list item for each key.
-Docstrings may have Markdown links from the root of the repository.
+Each type gets a table of its keys. The type's docstring goes above the table, and each key's docstring fills
+the "Meaning" column. A ``TypedDict`` in the functional syntax has no place for key docstrings, so its
+docstring ends with a list item for each key. Docstrings may have Markdown links from the root of the
+repository.
 """
 
 from __future__ import annotations
@@ -57,7 +58,8 @@ class Field(NamedTuple):
     module: Module
     doc: str
     is_total: bool
-    """Whether the key's ``TypedDict`` is total, so that the key is required unless it is ``NotRequired``."""
+    """Whether the ``TypedDict`` has ``total=True``. If so, the key is required unless it is marked
+    ``NotRequired``."""
 
 
 class Record(NamedTuple):

@@ -20,8 +20,8 @@ PLACES: Final = {
     "ops/deploy/helm/quorate-controller/Chart.yaml": _CHART,
     "router/languages/java/pom.xml": _MAVEN,
 }
-"""Maps each handwritten file that names the version to a pattern. In each match, the version comes right
-after the first group."""
+"""Maps each handwritten file that contains the version number to a regular expression that finds it. Group 1
+captures the text just before the version number."""
 
 
 def files() -> dict[Path, str]:

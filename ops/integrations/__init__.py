@@ -1,1 +1,2 @@
-"""Quorate inside other tools: Celery, APScheduler and Django. Each module loads only its own tool."""
+"""Integrations with Celery, APScheduler and Django. Each module imports only the library that it integrates
+with."""

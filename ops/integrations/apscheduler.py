@@ -1,9 +1,10 @@
 """The job store for APScheduler 3, which any number of schedulers may share.
 
 APScheduler submits a job first and stores its next run afterwards. If a scheduler dies or freezes in between,
-the job runs twice, whatever lock it held. So this store reverses the order. ``get_due_jobs`` stores the next
-run by compare-and-set, which *claims* the current run, and returns only the jobs that it has claimed.
-A scheduler that pauses or stops before it submits a claimed run *gives it back*: it undoes the claim.
+the job runs twice, even if the scheduler held a lock. So this store reverses the order. ``get_due_jobs``
+first stores the job's next run time by compare-and-set. That write *claims* the current run, and only claimed
+jobs are returned. If a scheduler pauses or stops before it submits a claimed run, it undoes the claim. This
+is called *giving the run back*.
 
 Each job is an entry of a map, with these fields:
 
@@ -48,30 +49,30 @@ T = TypeVar("T")
 FINISHED_TTL_S: Final = 3600.0
 """How long the map remembers the last run of a job that has finished."""
 CLAIM_WAIT_S: Final = 0.1
-"""How long a scheduler waits for the answers to its claims. An answer that arrives later wakes the scheduler
-again."""
+"""How long ``get_due_jobs`` waits for the cluster to confirm its claims on due runs. A confirmation that
+arrives later wakes the scheduler again."""
 OUTAGE_S: Final = 1.0
-"""A longer delay than this counts as an outage. The delayed runs then become due all at once, so waiting for
-an executor is no misfire for them either."""
+"""A wait for the cluster that lasts longer than this counts as an outage. After an outage, all delayed runs
+are due at once and must queue for an executor. That queueing does not count as a misfire."""
 RETRY_DELAY: Final = timedelta(seconds=1)
 RELOAD_DELAY: Final = timedelta(seconds=10)
-"""The time between attempts to load a due job that this program could not load."""
+"""The time to wait before retrying a due job that failed to load in this process."""
 JOB_BYTES_MAX: Final = VALUE_BYTES_MAX - 256
-"""The largest pickled job. It leaves room in the map's value for the fields that a claim adds."""
+"""The maximum size of a pickled job. The margin leaves room for the other fields of the job's map entry."""
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
 class _ClaimedJob(Job):
-    """A job that runs at exactly the claimed times. With a plain job, the scheduler would compute the run
-    times again, with a later clock and another jitter, and could include a run that another scheduler
-    claims."""
+    """A job whose run times are fixed to those that this scheduler has claimed. For a plain job, APScheduler
+    would compute the run times again, with a later clock and a new jitter. The result could include a run
+    that another scheduler claims."""
 
     __slots__ = ("is_submitted", "run_times", "taken")
     is_submitted: bool
     run_times: list[datetime]
     taken: threading.Lock
-    """Acquired, and never released, by the thread that either submits the runs or undoes their claim, so that
-    only one of the two happens."""
+    """Ensures that the runs are either submitted or unclaimed, but never both. The first thread that wants to
+    do either acquires this lock, and never releases it."""
 
     def _get_run_times(self, now: datetime) -> list[datetime]:
         self.is_submitted = self.is_submitted or self.taken.acquire(blocking=False)
@@ -95,16 +96,16 @@ class _ClaimedJob(Job):
 
 @dataclass
 class _Claim:
-    """The attempt to get the due runs of a job for this scheduler."""
+    """This scheduler's attempt to win the exclusive right to start a job's due runs."""
 
     job: _ClaimedJob
     before: Event
     after: dict[str, Any]
     call: Future[Any]
-    """The compare-and-set that makes the claim or, if its outcome is unknown, a read of the job's entry."""
+    """The compare-and-set call that makes the claim. If that call fails with an unknown outcome, a read of
+    the job's entry replaces it."""
     waits_since: float
-    """When the job began to wait for its claim. The time from then until the scheduler gets the job does not
-    count toward a misfire."""
+    """The time at which the job began to wait for the cluster. That wait does not count toward a misfire."""
     ask_at: datetime | None = None
     """When to read the job's entry to learn the outcome of a failed call; None if no such read is due."""
     is_won: bool = False
@@ -120,8 +121,9 @@ class _Unloadable:
 
 
 def _record_duration(method: Callable[..., T]) -> Callable[..., T]:
-    """Decorates a store method to record its slow calls, during which APScheduler holds a lock that the
-    scheduler's loop needs. Also repeats the call if the client is replaced."""
+    """Decorates a store method to record the start and end of each slow call. Such a call delays the
+    scheduler's loop, because APScheduler holds a lock during it. The wrapper also repeats the call if the
+    client is replaced."""
 
     @wraps(method)
     def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
@@ -138,15 +140,16 @@ def _record_duration(method: Callable[..., T]) -> Callable[..., T]:
 class JobStore(BaseJobStore):
     """Keeps jobs in a cluster: ``scheduler.add_jobstore("quorate", url="quorate://n1:7400,n2:7400/shop")``.
 
-    Each run goes to one scheduler, and never to a second one. The run is lost if that scheduler dies before
-    it has finished. A change by any program wakes all schedulers. A scheduler leaves a job to the others if
-    it cannot load the job or lacks its executor. ``max_instances`` counts for each scheduler by itself. Jobs
-    are pickled, so a program that may write to the map can run code in the schedulers.
+    Each run goes to one scheduler, and never to a second one. If that scheduler dies before the run finishes,
+    the run is lost. A change by any program wakes all schedulers. If a scheduler cannot load a job or lacks
+    the job's executor, it leaves the job to the other schedulers. ``max_instances`` applies to each scheduler
+    separately. Jobs are pickled, so a program that may write to the map can run code in the schedulers.
 
-    A scheduler gives back the runs that it has claimed but not submitted when it pauses, shuts down or
-    removes the store. ``pause()`` does not wait for that. ``shutdown()`` waits up to ``timeout``, and logs
-    each run that it could not give back. A time at or before a job's last run does not run again, even if a
-    program adds the job again. The store remembers a finished job for an hour.
+    A scheduler claims each run before it submits the run to an executor. When the scheduler pauses, shuts
+    down or removes the store, it gives back its unsubmitted runs, so that other schedulers can claim them.
+    ``pause()`` does not wait for that. ``shutdown()`` waits up to ``timeout``, and logs each run that it
+    could not give back. A job never runs for a time at or before its last run, even if a program adds the job
+    again. The store remembers a finished job for an hour.
 
     - ``url``: default: the environment variable ``QUORATE_URL``.
     - ``map``: the name of the map with the jobs.
@@ -178,33 +181,35 @@ class JobStore(BaseJobStore):
         """A min-heap of the (time, job id) pairs in ``_due_at``. It may also hold outdated pairs."""
         self._claims: Final[dict[str, _Claim]] = {}
         self._returns: Final[dict[Future[None], _Claim]] = {}
-        """The claims that are being undone, each under a future that completes when the undo ends."""
+        """The claims that are being undone. Each key is a future that completes when that undo ends."""
         self._slow_calls: Final[deque[tuple[float, float]]] = deque(maxlen=100)
         """The start and end times of the most recent slow calls."""
         self._repeated: Final[dict[str, float]] = {}
-        """By job id, the ``waits_since`` of each claim that took no effect and will be retried."""
+        """The claims that took no effect and will be retried. Maps each job id to the time at which the job
+        began to wait."""
         self._backlogs: Final[dict[str, datetime]] = {}
-        """By job id: when the runs that piled up during an outage began to wait for a running instance of the
-        job to finish."""
+        """The jobs that have a backlog of runs from an outage, and must wait for a running instance to
+        finish. Maps each job id to the time at which that wait began."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
 
     @property
     def _jobs(self) -> Map:
-        """The map handle for calls from the program, such as ``add_job``. Claims use the mirror's handle
-        instead, because their revisions come from the mirror."""
+        """The map handle for the application's calls, such as ``add_job``. The scheduler's loop uses the
+        handle of the local copy (``_mirror``) instead, because it compares revisions from that copy."""
         return self._shared.current()[1]
 
     # --- Calls of programs ----------------------------------------------------------------------------
 
     @_record_duration
     def lookup_job(self, job_id: str) -> Any:
-        """Returns the job, or None. Raises the error if this program cannot load it."""
+        """Returns the job, or None if there is none. If the job cannot be unpickled here, that error
+        propagates."""
         entry = self._entry(job_id)
         return None if entry is None else self._load(Job, entry.value)
 
     @_record_duration
     def get_all_jobs(self) -> list[Any]:
-        """Returns the jobs that this program can load, by their next runs. Paused jobs come last."""
+        """Returns the jobs that this program can load, sorted by next run time. Paused jobs come last."""
         records = self._jobs.items(timeout=self._timeout)
         jobs = []
         for job_id, record in records:
@@ -227,7 +232,7 @@ class JobStore(BaseJobStore):
 
     @_record_duration
     def update_job(self, job: Any) -> None:
-        """Replaces a job. Runs up to the last one that a scheduler has claimed are not run again."""
+        """Replaces a job. Runs that a scheduler has already claimed, and earlier runs, are not repeated."""
         if isinstance(job, _ClaimedJob):
             self._drop(job.id)  # The claim has stored the next run.
             return
@@ -258,9 +263,9 @@ class JobStore(BaseJobStore):
         return None if entry is None or _is_finished(entry.value) else entry
 
     def _replace(self, job: Any, entry: Entry) -> bool:
-        """Replaces ``entry`` with the job, and returns False if the entry has changed meanwhile. Skips a next
-        run that is already claimed: the caller may have read the job, or computed that run, just before
-        another scheduler claimed it."""
+        """Replaces ``entry`` with the job. Returns False if the entry has changed meanwhile. If the job's
+        next run is already claimed, stores the run after it instead. That happens if another scheduler
+        claimed the run just after the caller read the job."""
         stored, record = _fields(entry), self._record(job)
         last_claimed = stored.get("last")
         if last_claimed is not None and record["next"] is not None and record["next"] <= last_claimed:
@@ -278,6 +283,7 @@ class JobStore(BaseJobStore):
         return self._jobs.replace(job.id, record, revision=entry.revision, ttl=ttl, timeout=self._timeout)
 
     def _record(self, job: Any, **changes: Any) -> dict[str, Any]:
+        """Builds the map value for a job. ``changes`` override attributes of the job in the stored copy."""
         state = {**job.__getstate__(), **changes}
         data = pickle.dumps(state, self.pickle_protocol)
         if not changes and len(data) > JOB_BYTES_MAX:
@@ -285,6 +291,8 @@ class JobStore(BaseJobStore):
         return {"job": data, "next": _to_utc(state["next_run_time"]), "written": time.time()}
 
     def _advanced(self, job: Any, next_run: datetime | None) -> dict[str, Any]:
+        """Builds the map value for a job whose next run is ``next_run``. If that is None, the value marks the
+        job as finished."""
         if next_run is None:
             return {"job": None, "next": None}
         return self._record(job, next_run_time=next_run)
@@ -296,8 +304,8 @@ class JobStore(BaseJobStore):
         return job
 
     def _leave(self, job_id: str, record: Any, error: Exception) -> None:
-        """Skips a job that cannot be loaded until ``RELOAD_DELAY`` has passed or the job changes. Logs each
-        distinct error once."""
+        """Marks a job that failed to load. The store skips the job until ``RELOAD_DELAY`` has passed or the
+        job changes. Logs each distinct error once."""
         previous = self._unloadable.get(job_id)
         self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD_DELAY)
         if previous is None or previous.error != repr(error):
@@ -311,7 +319,8 @@ class JobStore(BaseJobStore):
         began = time.time()
         for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
             self._drop(job.id)
-            # Its claim was undone. If the claim never took effect, no watch event will reschedule it.
+            # The job's claim was undone. Reschedule the job here, because no watch event arrives if the claim
+            # never took effect.
             if not job.is_submitted:
                 self._schedule(job.id)
         self._read_changes()
@@ -356,7 +365,8 @@ class JobStore(BaseJobStore):
             scheduler.add_listener(self._on_event, EVENT_SCHEDULER_PAUSED | EVENT_JOBSTORE_REMOVED)
 
     def shutdown(self) -> None:
-        """Ends the watch, and gives back the runs that were claimed and not submitted."""
+        """Stops watching the jobs. Releases each run that this scheduler has claimed but not submitted, so
+        that other schedulers can claim it."""
         if self._scheduler is not None:
             self._scheduler.remove_listener(self._on_event)
         self._mirror.close()
@@ -395,8 +405,8 @@ class JobStore(BaseJobStore):
                 self._undo(claim, self._mirror.client, self._mirror.source)
 
     def _undo(self, claim: _Claim, client: Client, jobs: Map) -> None:
-        """Undoes a claim in the background: waits for the claim's answer, then restores the job's previous
-        entry if the entry still holds that claim."""
+        """Undoes a claim in the background. First waits until the claim's compare-and-set has finished. Then,
+        if the job's entry still contains this claim, restores the previous entry."""
         job_id = claim.job.id
         undone: Future[None] = Future()
         self._returns[undone] = claim
@@ -439,8 +449,8 @@ class JobStore(BaseJobStore):
             self._heap = sorted((due_time, job_id) for job_id, due_time in self._due_at.items())
 
     def _list(self) -> set[Any]:
-        """Reads all jobs again, and returns the ids of those that changed. Used when the store has no
-        scheduler, because such a caller cannot be woken by a later change."""
+        """Reads all jobs again, and returns the ids of the jobs that changed. A store without a scheduler
+        uses this instead of a watch, because it has no loop that a watch event could wake."""
         self._mirror.close()
         while True:
             self._woken.clear()
@@ -451,7 +461,8 @@ class JobStore(BaseJobStore):
                 raise TimeoutError(f"the cluster did not list the jobs within {self._timeout} s")
 
     def _schedule(self, job_id: str) -> None:
-        """Sets when to claim a job, by its entry in the mirror."""
+        """Computes when this scheduler should next claim a job, from the locally cached entry, and records
+        that time."""
         record = _fields(self._mirror.entries.get(job_id))
         if isinstance(due_time := record.get("next"), datetime) and isinstance(job_id, str):
             if (failure := self._unloadable.get(job_id)) is not None and failure.record == record:
@@ -465,6 +476,7 @@ class JobStore(BaseJobStore):
             self._unloadable.pop(job_id, None)
 
     def _first(self) -> tuple[datetime, str] | None:
+        """Returns the (time, job id) of the job that is due first, or None if no job is scheduled."""
         while self._heap and self._due_at.get(self._heap[0][1]) != self._heap[0][0]:
             heapq.heappop(self._heap)
         return self._heap[0] if self._heap else None
@@ -536,8 +548,8 @@ class JobStore(BaseJobStore):
             self._schedule(job_id)
 
     def _drop(self, job_id: str) -> None:
-        """Forgets a claim. The change of the job's entry normally reschedules the job; if that change has
-        already arrived, this method does so."""
+        """Forgets a claim. Normally, the watch event for the job's changed entry reschedules the job later.
+        If that event has already arrived, this method reschedules the job now."""
         claim = self._claims.pop(job_id, None)
         if claim is not None and self._mirror.entries.get(job_id) is not claim.before:
             self._schedule(job_id)
@@ -565,6 +577,6 @@ def _ttl(record: dict[str, Any]) -> float | None:
 
 
 def _to_utc(moment: Any) -> Any:
-    """Converts a time to UTC, and leaves None as it is. Two times in the same zone compare by their wall
-    clocks, which repeat an hour when daylight saving time ends."""
+    """Converts a time to UTC, or returns None for None. Local times are unsafe to compare: Python compares
+    two times of one zone by wall clock, and an hour repeats when daylight saving time ends."""
     return None if moment is None else moment.astimezone(UTC)

@@ -35,8 +35,8 @@ _ETCD_PORT: Final = 2379
 
 @contextmanager
 def reached(options: CommonOptions) -> Iterator[RunningCluster | None]:
-    """Yields the cluster that ``--url`` or ``--context`` names, or None if neither is given. Load processes
-    started inside the block inherit that cluster's token and no other token. Raises Failure or
+    """Yields the cluster that ``--url`` or ``--context`` names, or None if neither is given. If the block
+    starts load generators, their processes inherit only that cluster's token. Raises Failure or
     QuorateError."""
     if not options.url and not options.context:
         with _set_environment({TOKEN: "", TOKEN_FILE: ""}):
@@ -90,7 +90,7 @@ def _examine_etcd(options: CommonOptions) -> RunningCluster:
 
 
 def _url_with_tls_files(url: str, scheme: str, files: Tls) -> str:
-    """The URL that connects with these TLS files."""
+    """Returns ``url`` with the given scheme, and with the paths of the TLS files as its query parameters."""
     paths = {name: os.fspath(path) for name, path in asdict(files).items() if path is not None}
     for name, path in paths.items():
         if not Path(path).is_file():
@@ -120,8 +120,8 @@ def _set_environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 @contextmanager
 def clean_up_after(cluster: RunningCluster | None) -> Iterator[None]:
-    """Deletes the primitives or keys that the run wrote to a running cluster, however the block ends. Raises
-    Failure if some remain."""
+    """Runs the block, and then deletes the primitives or keys that the benchmark wrote to ``cluster``, even
+    if the block raised. Raises Failure if the deletion fails."""
     if cluster is None:
         yield
         return

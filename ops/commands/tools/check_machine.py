@@ -37,9 +37,9 @@ database is read-only or unreachable, or refuses the role.
 
 - The check commits up to 45 MiB to a schema named `quorate_check_` plus a random suffix. It drops the schema,
   even after Ctrl-C, or else prints the SQL statement that drops it.
-- Commits are not measured, and count as weak, if the role may not create a schema, or if the database
-  publishes all tables: a scratch table would stop its subscribers. A failed commit is unfit, and so is a role
-  that can use no schema.
+- If the role may not create a schema, the check skips the commits and rates them weak. It does the same if
+  the database publishes all tables, because a scratch table would stop the subscribers. A failed commit is
+  unfit. A role without any usable schema is also unfit.
 - Quorate raises a `synchronous_commit` of `off` or `local` to `on` for its own commits. `remote_write`
   matters only with synchronous replicas.
 - `--database-failover lossless` is justified if every replica that can be promoted confirms every commit.

@@ -45,7 +45,7 @@ from quorate.shards.replica.system.orderings import RAFT
 FAILURES_MAX: Final = 10
 """A run of many seeds stops after this many failures."""
 TAIL_LINES: Final = 40
-"""Lines of the trace to print after a failure."""
+"""The number of trace lines to print after a failure."""
 _FRAME_LINE: Final = re.compile(r" hears (n\d|on )")
 """Matches the trace lines that record a received network frame. Only ``--verbose`` prints them."""
 
@@ -242,7 +242,8 @@ def _run_one_seed(
     sys.stdout.write(f"{outcome.violation}\n" if outcome.violation else "")
     if history is not None:
         _write_text(history, "".join(history_lines))
-    # A fix also changes the trace, so skip the digest check.
+    # The code that fixed a recorded failure also changed the trace, so do not compare the digests in that
+    # case.
     if outcome.violation is None and seed_file.violation:
         notice("the recorded failure no longer occurs")
     elif outcome.violation is None and seed_file.digest and outcome.digest != seed_file.digest:
@@ -285,8 +286,8 @@ def _first_line(outcome: Outcome) -> str:
 
 
 def _shrink_failure(outcome: Outcome) -> Outcome:
-    """Returns an outcome that has the same failure with as few faults as possible, and prints those
-    faults."""
+    """Removes as many faults as possible from a failed run while it still fails in the same way. Prints the
+    remaining faults, and returns the outcome of the smaller run."""
     failing = outcome
     with Progress("smaller plans tried") as progress:
 

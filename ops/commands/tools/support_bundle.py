@@ -101,7 +101,8 @@ async def _collect_from_node(
             failed.pop("namespace", None)
         status.pop("without_user", None)  # Contains client addresses.
         status.pop("unknown_names", None)  # Contains the names in client certificates.
-        if status.get("database", {}).get("lost_writes"):  # The original text names a client.
+        # The server's message names a client, so replace it.
+        if status.get("database", {}).get("lost_writes"):
             status["database"]["lost_writes"] = "a client has seen more; see the log"
         metrics = report.pop("metrics", None)
         contents[f"nodes/{name}/status.json"] = _to_json(status)

@@ -38,7 +38,8 @@ def show_version(*, write: GlobalFormat = "table") -> None:
 
 
 def versions() -> dict[str, str | None]:
-    """The installed release, and what it runs on."""
+    """Returns the versions of Quorate, Python, the system and the main libraries, and the installation's
+    directory."""
     file = Path(codec.__file__)
     return {
         "quorate": VERSION,

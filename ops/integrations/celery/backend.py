@@ -48,13 +48,13 @@ Meta = dict[str, Any]
 
 CALL_SECONDS: Final = 30.0
 FIRST_READ_SECONDS: Final = 1.0
-"""The minimum timeout for the first read of a wait, so that even a very short wait finds a task that has
-already finished."""
+"""The minimum timeout for the first read when a caller waits for a result. It ensures that even a very short
+wait returns the result of an already finished task."""
 POLL_READ_SECONDS: Final = 5.0
 """The timeout for the first read of ``get(timeout=0)``, which only checks whether the task has finished."""
 SMALL_PAYLOAD: Final = 16_384
-"""An encoded state up to this length is replaced in one round trip, by a compare-and-set that carries both
-the old and the new state."""
+"""The maximum length of an encoded task state that can be replaced in one round trip. That round trip is a
+compare-and-set, which must carry both the old and the new state."""
 WATCHES_MAX: Final = 4096
 """The most watches that a node serves for one connection."""
 
@@ -77,7 +77,7 @@ class Options:
     """Seconds that a worker waits for the cluster to store a state or to count a task of a chord. By default
     there is no limit, because a worker that gives up loses the result."""
     watches: int = 256
-    """How many unfinished tasks of a group one waiting call watches at a time."""
+    """The maximum number of tasks that a call watches at once while it waits for a group's results."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.map, str) or not self.map:
@@ -108,24 +108,26 @@ class _LastStored(threading.local):
     is_stored = False
     """False if the state was not stored because the key already held a success."""
     payload: str | bytes | None = None
-    """The encoded state, if it is small and may be replaced."""
+    """The encoded state, kept as the expected value for the next compare-and-set. None if the state is large,
+    was not stored, or is a success."""
 
 
 class Backend(BaseKeyValueStoreBackend):
-    """Keeps results in a map, where they expire by themselves.
+    """Keeps task results in a Quorate map, whose entries expire automatically.
 
-    A worker stores a result in one round trip. A call that waits watches the keys of its own tasks while it
-    waits, so a program that only sends tasks never contacts the backend. Threads can share a backend, and a
-    forked process opens its own connection. ``result_backend_transport_options`` takes the fields of
+    A worker stores a result in one round trip. The backend watches a task's key only while a caller waits for
+    that result. So a program that only sends tasks never contacts the backend. Threads can share a backend,
+    and a forked process opens its own connection. ``result_backend_transport_options`` takes the fields of
     ``Options`` and the arguments of ``quorate.blocking.connect``. Raises ImproperlyConfigured for an invalid
     URL or setting.
 
     A result above 64 MiB fails its task with EncodeError. ``on_message`` gets the state that a task has when
-    ``get`` begins, and each later state. In a large group, it sees only the first ``watches`` unfinished
-    tasks. Callbacks of ``then`` run when the result is awaited or read.
+    ``get`` begins, and each later state. In a large group, ``on_message`` sees only the first ``watches``
+    unfinished tasks. Callbacks of ``then`` run when the result is awaited or read.
 
     In an outage, ``get`` waits until its ``timeout``, but at least a second, or five with ``timeout=0``. For
-    a chain it first reads the earlier tasks, and so raises TimeoutError like ``result.state``.
+    a chain, ``get`` first reads the states of the earlier tasks. That read raises TimeoutError, as
+    ``result.state`` does.
     """
 
     key_t = staticmethod(bytes_to_str)
@@ -158,7 +160,8 @@ class Backend(BaseKeyValueStoreBackend):
         )
 
     def _ttl_of(self, setting: str, value: Any = None) -> float | None:
-        """Returns a setting in seconds, or None for no expiry. The default is ``result_expires``."""
+        """Returns the expiry setting named ``setting`` in seconds, or None for no expiry. If it is unset,
+        ``result_expires`` applies."""
         value = self.app.conf.get(setting) if value is None else value
         seconds = self.expires if value is None else self.prepare_expires(value)
         try:
@@ -170,7 +173,8 @@ class Backend(BaseKeyValueStoreBackend):
         return time_to_live(ttl or None)
 
     def as_uri(self, include_password: bool = False) -> str:
-        """Returns the URL, which never holds a secret. Celery's parser refuses one with several hosts."""
+        """Returns the URL unchanged, since it never contains a secret. Celery's own method would parse it,
+        and fail on a URL with several hosts."""
         return str(self.url or "quorate://")
 
     def exception_safe_to_retry(self, exc: BaseException) -> bool:
@@ -183,8 +187,8 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Entries ----------------------------------------------------------------------------------------
 
     def _ask(self, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Calls a method of ``LargeMap`` on behalf of a waiting caller, with the retries and timeout of
-        ``call_timeout``."""
+        """Calls a method of ``LargeMap`` for an application that is waiting for the answer. Retries until
+        ``call_timeout`` expires."""
         return self._large.call(
             lambda large: self._ask_through(large.client, method, large, *arguments, **options)
         )
@@ -227,7 +231,8 @@ class Backend(BaseKeyValueStoreBackend):
                 return
 
     def _leave_to_chord(self, payload: str | bytes) -> None:
-        """Copies a result that is about to be removed, if it belongs to a chord that is running."""
+        """Saves a copy of a result that is about to be removed, if a running chord still needs that
+        result."""
         try:
             meta = self.decode(payload)
         # forget() must also work for a result that this program cannot decode.
@@ -248,10 +253,11 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Storing states ---------------------------------------------------------------------------------
 
     def mark_as_done(self, *arguments: Any, **options: Any) -> None:
-        """Stores the result of a task that has returned. Tries again if SoftTimeLimitExceeded interrupts
-        that, as can happen during an outage: the limit no longer applies, but the pool still signals it
-        once."""
-        # Clear a state left by an earlier task with this id, in case this task stores none.
+        """Stores the result of a task that has returned. During an outage, storing can take so long that the
+        pool raises SoftTimeLimitExceeded here. The task has already finished and the pool signals only once,
+        so this method simply tries again."""
+        # An earlier task with the same id may have left its state here. Clear it, because this task might not
+        # store a state.
         self._thread.state = None
         try:
             super().mark_as_done(*arguments, **options)
@@ -276,8 +282,8 @@ class Backend(BaseKeyValueStoreBackend):
         return result
 
     def _store(self, key: str, meta: Meta, ttl: float | None) -> None:
-        """Stores a task's state. If it is too large, raises EncodeError, which makes Celery fail the task. If
-        the oversized state is already a failure, stores the EncodeError in place of the task's own error."""
+        """Stores a task's state. If the state is too large, raises EncodeError, so that Celery fails the
+        task. If the task has already failed, stores that EncodeError instead of the task's own error."""
         state = meta["status"]
         try:
             self._put_unless_succeeded(key, self.encode(meta), state, ttl)
@@ -296,8 +302,8 @@ class Backend(BaseKeyValueStoreBackend):
             self._put_unless_succeeded(key, self.encode(short_meta), state, ttl)
 
     def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
-        """Stores a state unless the key already holds a success. A second run, after a lost worker, must not
-        replace the task's first success."""
+        """Stores a task's state, unless the stored state is SUCCESS. A task can run twice if its worker is
+        lost, and the second run must not overwrite the first result."""
         last, is_small = self._thread, len(payload) <= SMALL_PAYLOAD
         previous = last.payload if last.key == key and is_small else None
 
@@ -312,8 +318,8 @@ class Backend(BaseKeyValueStoreBackend):
     def _put(
         self, large: LargeMap, key: str, previous: str | bytes | None, value: str | bytes, ttl: float | None
     ) -> bool:
-        """Stores ``value`` unless the key holds a success, and returns whether it did. ``previous`` is the
-        value that the key probably holds, which saves a read."""
+        """Stores ``value`` unless the stored state is SUCCESS, and returns whether it stored it. ``previous``
+        is the caller's guess at the current value; a correct guess saves a read."""
         call, entries = self._insist, large.map
         if previous is not None:
             is_stored = call(entries.compare_and_set, key, previous, value, ttl=ttl)
@@ -340,7 +346,8 @@ class Backend(BaseKeyValueStoreBackend):
         return result
 
     def remove_pending_result(self, result: Any) -> Any:
-        """Does nothing, because each watch ends with the call that waits on it."""
+        """Does nothing. There is nothing to clean up, because a result is watched only while a call waits for
+        it."""
         return result
 
     def wait_for(self, task_id: str, timeout: float | None = None, **options: Any) -> Meta:
@@ -363,9 +370,9 @@ class Backend(BaseKeyValueStoreBackend):
         return result.maybe_throw(callback=callback, propagate=propagate)
 
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
-        """Yields the members of a group as they finish: a task with its record, a nested group with its
-        members. Celery then calls ``get`` on those members without a timeout, so a nested group is yielded
-        only once all its tasks have finished."""
+        """Yields the members of a group as they finish. A task is yielded as (id, record), and a nested group
+        as (id, list of members). A nested group is yielded only after all its tasks have finished, because
+        Celery then calls ``get`` on them without a timeout."""
         members = list(result.results)
         unfinished_counts = [0] * len(members)
         waiting: dict[str, list[tuple[int, Any]]] = {}
@@ -438,6 +445,8 @@ class Backend(BaseKeyValueStoreBackend):
                             yield ids.pop(key), meta
 
     def _whole(self, large: LargeMap, key: str, stored_value: Any, seconds: float | None) -> Any:
+        """Returns the full payload for a stored value, and fetches its parts if it is large. Raises Celery's
+        TimeoutError after ``seconds``."""
         try:
             return call_with_retries(seconds, large.resolve, key, stored_value)
         except TimeoutError as error:
@@ -446,8 +455,8 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Chords -----------------------------------------------------------------------------------------
 
     def apply_chord(self, header_result_args: tuple[str, Iterable[Any]], body: Any, **kwargs: Any) -> None:
-        """Stores a chord before its header is sent. If the header is a generator, this exhausts it, because
-        its tasks would get other ids if Celery sent them first."""
+        """Stores a chord before Celery sends its header tasks. If the header is a generator, this method
+        consumes it now. Otherwise the tasks would get different ids when Celery sends them."""
         group_id, results = header_result_args
         self._chords.call(Chords.begin, self.get_key_for_chord(group_id), shape_of(results))
 
@@ -460,7 +469,8 @@ class Backend(BaseKeyValueStoreBackend):
         self._chords.call(Chords.add, self.get_key_for_chord(chord_id), shape_of([result]))
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **kwargs: Any) -> None:
-        """Counts a finished task of a header. After the last one, sends the body or fails it."""
+        """Counts one finished task of a chord's header. When all header tasks have finished, sends the
+        chord's body, or marks the body as failed."""
         if not request.id or not request.group:
             return
         chord_key = self.get_key_for_chord(request.group)
@@ -476,15 +486,17 @@ class Backend(BaseKeyValueStoreBackend):
         self._count(request)
 
     def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
-        """Counts a task of a chord's header whose success is already stored, in case its process died before
-        counting it. With ``is_skipped``, Celery will not run the task again, so it is counted even if that
-        success belongs to another chord."""
+        """Counts a chord's header task as finished if its stored state is SUCCESS. The task's process may
+        have died after storing that state but before counting the task. ``is_skipped`` means that Celery will
+        not run the task again. In that case the task is counted even if the stored success came from another
+        chord."""
         if request.group:
             meta = self.get_task_meta(request.id)
             if meta["status"] == states.SUCCESS and (is_skipped or meta.get("group_id") == request.group):
                 self._count(request)
 
     def _count(self, request: Any) -> None:
+        """Counts a finished task of a chord's header, and sends the chord's body if it was the last task."""
         key = self.get_key_for_chord(request.group)
         self._chords.call(Chords.count, key, request.id, partial(self._send_body, request))
 

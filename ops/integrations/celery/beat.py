@@ -1,9 +1,10 @@
-"""The scheduler for ``celery beat -S quorate``. Any number of beats may run, and one of them sends.
+"""The scheduler for ``celery beat -S quorate``. Any number of beat processes may run, but only one of them
+sends tasks.
 
-A lock chooses the sender, but safety does not rest on it. A beat that gets the lock first puts the key
-``sender``, and then reads the last runs. It records each run in a transaction that checks the revision of
-that key, and sends only afterwards. So a beat that was frozen cannot record a run, and no run is recorded
-twice.
+A lock elects the sender, but safety comes from fencing. After a beat gets the lock, it writes the key
+``sender`` and then reads the last runs. Before it sends a run, it records the run in a transaction that
+checks the revision of ``sender``. So a previous sender that resumes after a freeze cannot record a run, and
+no run is recorded twice.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class _Fenced(Exception):
 
 @dataclass
 class _Plan:
-    """The sending beat's state for one schedule entry."""
+    """The scheduling state of one entry. Only the beat process that holds the lock keeps this state."""
 
     source: Any
     """The entry as it was configured. If that entry is replaced, the plan is rebuilt."""
@@ -68,16 +69,17 @@ class _Plan:
 class Scheduler(AtMostOnceScheduler):
     """Sends the entries of ``beat_schedule`` and of the :class:`Timetable` while it holds beat's lock.
 
-    No run is sent twice. A run that beat recorded but may not have sent is listed as missed, and logged.
-    After an outage beat sends each entry that is due once, and lists the earlier runs of the outage as
-    missed.
+    No run is sent twice. If beat recorded a run but is unsure whether it was sent, beat logs the run and
+    lists it as missed. After an outage, beat sends only one run of each due entry. It lists the other runs
+    that fell in the outage as missed.
 
     Settings of the app:
 
     - ``beat_quorate_url``: the cluster. Default: the broker or the result backend if it is a Quorate URL,
       else the environment variable ``QUORATE_URL``.
-    - ``beat_quorate_options``: arguments of ``quorate.blocking.connect``. Default: the transport options that
-      belong to the URL. Another beat takes over ``session_timeout`` seconds after the sender died.
+    - ``beat_quorate_options``: arguments of ``quorate.blocking.connect``. Default: the transport options of
+      the broker or backend whose URL is used. Another beat takes over ``session_timeout`` seconds after the
+      sender died.
     - ``beat_quorate_name``: default ``celery beat``. Apps that share a namespace need different names.
     """
 
@@ -119,8 +121,8 @@ class Scheduler(AtMostOnceScheduler):
         self.install_default_entries(self.data)
 
     def tick(self, *_: Any, **__: Any) -> float:
-        """Sends the runs that are due. It waits here instead of returning a delay, so that a schedule change
-        or a lock grant can end the wait early."""
+        """Sends the runs that are due, and then sleeps. It does not return a delay for Celery to sleep,
+        because a schedule change or a lock grant must be able to end the sleep early."""
         self._is_ticking = True
         try:
             self._woken.clear()
@@ -164,8 +166,9 @@ class Scheduler(AtMostOnceScheduler):
         return TICK_S
 
     def _start_over(self) -> None:
-        """Continues in the cluster that has replaced the previous one. The new cluster has no record of last
-        runs, so each entry's schedule restarts from now; otherwise the entry would repeat its last run."""
+        """Switches to a new cluster that has replaced the previous one at the same addresses. The new cluster
+        has no record of the last runs. So each entry's schedule restarts from now, to avoid repeating its
+        last run."""
         self._resign()
         self._disconnect()
         self._stored = self._timetable.stored
@@ -177,8 +180,8 @@ class Scheduler(AtMostOnceScheduler):
     # --- Being the sender -----------------------------------------------------------------------------
 
     def _take_over(self) -> bool:
-        """Requests the lock, and returns whether it is granted. Once it is, fences the other beats and reads
-        where they stopped."""
+        """Requests the lock, and returns whether it has been granted. After the grant, this method fences off
+        the other beat processes and loads the last run of each entry."""
         if self._asking is None:
             logger.info("beat: waits for the lock %r", self._stored.lock.name)
             self._asking = self._stored.client.submit(self._stored.lock.acquire)
@@ -244,9 +247,9 @@ class Scheduler(AtMostOnceScheduler):
                 _report_invalid(name, error)
 
     def _plan(self) -> None:
-        """Updates the plans to match the entries. Records when an entry is first seen, because its interval
-        must not restart with each new sender. Forgets the last run of a removed entry, so that it waits a
-        full interval if it is added again."""
+        """Updates the plans to match the schedule entries. For a new entry, stores its start time in the
+        cluster, so that its interval does not restart when another beat takes over. For a removed entry,
+        deletes the last run, so that the entry waits a full interval if it is added again."""
         sources = {**self.data, **self._added}
         for name in self._plans.keys() - sources.keys():
             del self._plans[name]
@@ -287,7 +290,7 @@ class Scheduler(AtMostOnceScheduler):
     # --- Runs -----------------------------------------------------------------------------------------
 
     def _run(self, name: str, plan: _Plan) -> None:
-        """Records a run as being sent, sends it, and then removes that record."""
+        """Writes a "sending" record for a run to the cluster, sends the run, and then removes the record."""
         producer = self._connect()
         self._check_lock()
         entry, previous_run = plan.entry, self._last_runs[name]
@@ -334,15 +337,16 @@ class Scheduler(AtMostOnceScheduler):
             raise
 
     def _confirm(self, timeout: float) -> None:
-        """Removes the "sending" record of the run that was just sent. This needs no fence: if another beat
-        took over meanwhile and listed the run as missed, that wrong listing is removed too."""
+        """Removes the "sending" record of the run that was just sent. This write needs no fencing check. If
+        another beat has taken over and wrongly listed the run as missed, the write removes that listing
+        too."""
         if (key := self._unconfirmed) is not None:
             self._stored.runs.transact([], [Remove(SENDING + key), Remove(MISSED + key)], timeout=timeout)
             self._unconfirmed = None
 
     def _miss(self, key: str, run: MissedRun) -> None:
-        """Lists a run that was recorded as being sent as missed, unless its sender has confirmed it
-        meanwhile."""
+        """Replaces a run's "sending" record with a "missed" record. Does nothing if the sender has already
+        confirmed the run and removed the "sending" record."""
         steps: list[Put | Remove] = [Remove(SENDING + key), Put(MISSED + key, asdict(run))]
         if self._stored.runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
             logger.warning(
@@ -367,5 +371,5 @@ def _report_invalid(name: object, error: Exception) -> None:
 
 
 def _new_run_key(run_time: datetime) -> str:
-    """Returns a new key for a run. Keys are in the order of their times."""
+    """Returns a new, unique key for a run. The keys sort by run time."""
     return f"{run_time.isoformat(timespec='microseconds')} {uuid4().hex}"

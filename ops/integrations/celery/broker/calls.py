@@ -22,9 +22,9 @@ class BrokerUnavailable(ConnectionError, OperationalError):
 
 
 class BrokerGone(OperationalError):
-    """Raised instead of ``BrokerUnavailable`` for calls that kombu would otherwise retry without limit:
-    commands, heartbeats and replies. A worker then reconnects in its own loop, where it can handle
-    signals."""
+    """A connection error that kombu does not retry. It replaces ``BrokerUnavailable`` for commands,
+    heartbeats and replies, which kombu would retry forever. The worker then reconnects in its own loop, where
+    it can handle signals."""
 
 
 _event_loop_threads: Final[ProcessLocal[set[int]]] = ProcessLocal()

@@ -28,8 +28,8 @@ reconnect."""
 DIRECT_QUEUE_IDLE_SECONDS: Final = 300.0
 """Seconds after which an empty, unused ``worker_direct`` queue (one for each worker) is deleted."""
 _KNOWN_ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
-"""The queue arguments that shared queues honor or do not need: every shared queue is already replicated and
-supports priorities."""
+"""The queue arguments that cause no warning when a shared queue is declared. The broker implements the expiry
+arguments. The others are unnecessary, because every shared queue is replicated and supports priorities."""
 
 _REQUEUE: Final = methodcaller("requeue")
 _channel_ids: Final = count(1)

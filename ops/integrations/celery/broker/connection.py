@@ -39,15 +39,15 @@ from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.handles_generated import Client
 
 CHECK_SECONDS: Final = 0.25
-"""Seconds between a connection's checks for lost messages and for an outage, while its session is not
-connected."""
+"""While the session is disconnected, a connection checks at this interval (in seconds) for lost messages and
+for an outage."""
 WAKE_SECONDS: Final = 5.0
-"""Seconds between a consuming connection's checks for overdue delayed messages. A short ``eta_lead`` shortens
-the interval."""
+"""A connection with consumers checks at this interval (in seconds) for delayed messages that are overdue. If
+``eta_lead`` is short, it checks more often."""
 
 _connections: Final[WeakSet[ConnectionState]] = WeakSet()
 _reply_readers: Final[WeakValueDictionary[str, ConnectionState]] = WeakValueDictionary()
-"""For each queue of ``rpc://`` results, the connection of its latest consumer."""
+"""Maps each ``rpc://`` result queue to the connection that most recently started a consumer on it."""
 
 
 class OpenChannel(Protocol):
@@ -101,8 +101,8 @@ class ConnectionState:
 
     @property
     def is_forked(self) -> bool:
-        """Whether the connection was inherited from the parent process by a fork. Its messages then belong to
-        the parent, and its lock may be held forever."""
+        """Whether this process inherited the connection through a fork. If so, the connection's messages
+        belong to the parent process, and its inbox lock may never be released here."""
         return self._process.is_inherited
 
     def require_own_process(self) -> None:
@@ -118,7 +118,7 @@ class ConnectionState:
         """Wraps a block that calls the cluster on behalf of ``exchange``. Raises a connection error while the
         cluster is down."""
 
-        def is_final() -> bool:  # A replaced client fails only until kombu reconnects, so retrying helps.
+        def is_final() -> bool:  # Retry if the client was replaced: kombu's reconnect fixes that.
             return is_for_commands(exchange) and not is_replaced(self.cluster)
 
         with as_connection_errors(is_final), self._outage.fail_fast(self.client.connect_timeout):
@@ -141,8 +141,8 @@ class ConnectionState:
                 self.outcomes.flush(self.options.call_timeout)
 
     def watch_session(self) -> None:
-        """Starts watching the session's state, and starts the background sweepers. Call this before the
-        connection holds anything under the session."""
+        """Starts watching the session's state, and starts the background cleanup jobs. Call this before the
+        connection takes a message or anything else that depends on the session."""
         self.require_own_process()
         if self._session_watch is None:
             self.parts.sweeper.start()
@@ -160,7 +160,7 @@ class ConnectionState:
             _reply_readers[queue] = self
         if self.belongs_to_worker or not is_reply_queue(
             queue
-        ):  # A queue of tasks may be named by a UUID, too.
+        ):  # A task queue's name may look like a reply queue's UUID.
             with self.inbox.changed:
                 self._task_prefetchers[supply] = queue
             self._waker.start()
@@ -169,8 +169,9 @@ class ConnectionState:
     @staticmethod
     def release_prefetched_replies(queue: str) -> None:
         """Returns prefetched ``rpc://`` results to their queue, so that ``basic_get`` can find them. Celery's
-        ``get()`` leaves a consumer behind on another connection, which would hide them from ``ready()``. That
-        consumer pauses until its connection next calls ``drain_events``."""
+        ``get()`` leaves a consumer running on another connection, and ``ready()`` cannot see the results that
+        this consumer has prefetched. This method pauses the consumer until its connection next calls
+        ``drain_events``."""
         reader = _reply_readers.get(queue)
         if reader is None or reader.is_forked:
             return
@@ -197,8 +198,9 @@ class ConnectionState:
         self._check_for_lost_messages()
 
     def _check_for_lost_messages(self) -> None:
-        """Fails the connection if it has lost messages. A session has a lease with each group, and reports
-        only the first lease that it loses. So the check repeats until the session is connected."""
+        """Fails the connection if any of its unacknowledged messages were lost with the session. The check
+        repeats until the session is connected again. That is necessary because the session has one lease in
+        each Raft group, but reports only the first lost lease."""
         if is_replaced(self.cluster):
             self.inbox.fail(BrokerUnavailable("another cluster has taken the broker's addresses"))
             return
@@ -215,8 +217,9 @@ class ConnectionState:
             call_later(CHECK_SECONDS, self._check_for_lost_messages)
 
     def _check_for_outage(self) -> None:
-        """Fails a worker's connection if the cluster is down. A worker that holds messages keeps them until
-        its session is lost. Other consumers keep waiting, since not all of them would reconnect."""
+        """Fails a worker's connection if the cluster is down and the worker holds no messages. A worker with
+        messages keeps them until its session is lost. Connections of other consumers are not failed, because
+        some of those would never reconnect."""
         if self.belongs_to_worker and not any(len(channel.deliveries) for channel in list(self.channels)):
             self._outage.ask()
             if reason := self._outage.down_reason(self.client.connect_timeout):
@@ -236,8 +239,8 @@ class ConnectionState:
                     raise TimeoutError("timed out")
         except Exception as error:
             if error is self.inbox.failure:
-                # Close only now that the caller sees the error: kombu silently replaces a closed connection,
-                # without restoring its consumers.
+                # Close the connection only now, when the caller sees the error. If it were closed earlier,
+                # kombu would silently replace it and not restore its consumers.
                 self._close_nowait()
             raise
         finally:

@@ -1,17 +1,20 @@
-"""Indexes Celery tasks that wait for their ETA, to revoke them in the cluster and to wake them on time.
+"""An index of the Celery tasks that wait for their ETA. The broker uses it to revoke such tasks in the
+cluster, and to wake them on time.
 
-The sorted map ``celery/delayed`` has the id of each such task until it is due. The value has the task's
-number in each of its queues, or None if the queue must be searched: a transaction submits the task, or
-several messages have its id. For a user without permission for this map, the broker works without the index.
+The sorted map ``celery/delayed`` has the id of each such task until it is due. The value maps each of the
+task's queues to the task's message number there. The number is None if a transaction submitted the task, or
+if several messages have the same id. The broker must then search the queue. If the user may not access this
+map, the broker works without the index.
 
-The next worker discards a task that was revoked here, and marks it as REVOKED. Some revocations reach only
-running workers: those of tasks that are due, those with a ``destination`` or by stamped headers, and those of
-tasks sent with ``task_protocol = 1`` or by an older release of Quorate.
+If a task is revoked through the index, the next worker discards it and marks it as REVOKED. Other revocations
+reach only the workers that are running. That is the case if the task is already due, if the revocation has a
+``destination``, or if it selects by stamped headers. It is also the case if the task was sent with
+``task_protocol = 1`` or by an older release of Quorate.
 
-An ETA is a time on the wall clock, but a delay stops counting down during an outage. So the map also has an
-*alarm* for each delayed message, whose key has the queue, the ETA and the message's number. Consumers read
-the alarms that are due, and make those messages ready that are still delayed. The keys are bytes and the
-values empty dicts, so older releases ignore them.
+An ETA is a time on the wall clock, but a queue's delay timer pauses during an outage. So the map also has a
+wake-up entry, called an *alarm*, for each delayed message. An alarm's key contains the queue, the ETA and the
+message's number. Consumers read the alarms that are due. If an alarm's message is still delayed, they make it
+ready. Older releases ignore alarms, because their keys are bytes and their values are empty dicts.
 """
 
 from __future__ import annotations
@@ -43,13 +46,13 @@ SECONDS_MIN: Final = 1.0
 CONCURRENT_CALLS: Final = 200
 """The maximum number of calls to the cluster in progress at a time."""
 ALARM_MARGIN_S: Final = 86_400.0
-"""An alarm (the map entry that wakes a delayed message) outlives the delay by this many seconds, since the
-queue's Raft group may be down while the map's group is up."""
+"""Extra time to live, in seconds, for the map entry (alarm) that wakes a delayed message. The entry needs it
+because the queue's Raft group may be down while the map's group keeps expiring entries."""
 _ALARM: Final = struct.Struct(">16sQQ")
 """The layout of an alarm's key: a digest of the queue's name, the ETA in ms, and the message's number."""
 _UNKNOWN_NUMBER: Final = 1 << 63
-"""A message that a transaction submits has no known number yet. Its alarm uses this bit, combined with a hash
-of the task id, instead."""
+"""A flag bit for an alarm whose message number is not known, because a transaction submits the message. The
+alarm's key then has this bit plus a hash of the task id in place of the number."""
 _REVOKED_HEADER: Final = "quorate_revoked"
 """The name of the header that marks a message as the copy of a revoked task."""
 
@@ -79,8 +82,8 @@ def _alarm_key_of(queue: str, headers: Mapping[str, Any], number: int | None) ->
 
 
 def _alarm_keys_of(queue: str, task: Any) -> set[bytes]:
-    """Returns the two alarm keys that a work queue's task may have: with its number, and with the placeholder
-    for an unknown number."""
+    """Returns both keys under which the task's wake-up entry (alarm) may be stored. One has the task's
+    number, and the other has the placeholder for an unknown number."""
     headers = headers_of(task.value)
     return {_alarm_key_of(queue, headers, number) for number in (task.id, None)}
 
@@ -104,8 +107,8 @@ class DelayedTaskIndex:
             if id is not None:
                 self._put(_task_key(id), dict(numbers), envelope.due_in, timeout)
             for queue, number in numbers.items() if envelope.delay else ():
-                # An alarm without a message number forces a search of the queue. It gets no margin, so it
-                # expires before it is needed, unless an outage has paused the delay.
+                # An alarm without a message number forces a slow search of the queue. So it gets no extra
+                # time to live: it expires just as it becomes due, unless an outage has paused the timers.
                 ttl = time_to_live(envelope.delay + (ALARM_MARGIN_S if number else 0))
                 self._map.put(_alarm_key_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
         except PermissionDenied as error:
@@ -114,7 +117,8 @@ class DelayedTaskIndex:
             logger.warning(log_format, id, error)
 
     def wake(self, queue: str, lead: float, timeout: float) -> None:
-        """Makes the delayed messages ready whose ETA is less than ``lead`` seconds away."""
+        """Finds the delayed messages in ``queue`` whose ETA is less than ``lead`` seconds away, and makes
+        them ready for delivery."""
         horizon = time.time() + lead - SECONDS_MIN  # Let the cluster's own timer fire first.
         tasks, is_searched = self._topology.work_queue(queue), False
         call_for_each: Any = partial(call_each, self._client, CONCURRENT_CALLS, timeout=timeout)
@@ -197,8 +201,8 @@ def _is_among(value: Any, ids: set[str]) -> bool:
 
 
 def parse_revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
-    """Returns the task ids in a message that is Celery's ``revoke`` command for all workers. Returns an empty
-    list for any other message."""
+    """If ``message`` is a Celery ``revoke`` command addressed to all workers, returns the ids of the tasks to
+    revoke. Otherwise returns an empty list."""
     if not is_for_commands(exchange) or message["headers"].keys() != {"clock", "expires"}:
         return []
     kind, encoding = message["content_type"], message["content_encoding"]
@@ -211,16 +215,16 @@ def parse_revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
 
 
 def make_revoked_copy(value: Mapping[str, Any]) -> Envelope:
-    """Returns a copy of a task that is due now and marked as revoked. Workers of older releases see the copy
-    as expired."""
+    """Returns a copy of a task's message that has no ETA and is marked as revoked. Workers of older releases
+    treat the copy as expired."""
     head = loads(value["head"])
     head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED_HEADER: True})
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)
 
 
 def note_if_revoked(headers: dict[str, Any]) -> None:
-    """Adds the task to the revoked set of this process's worker if the received message is a
-    :func:`make_revoked_copy`."""
+    """If the headers carry the mark that :func:`make_revoked_copy` sets, adds the task to the Celery worker's
+    set of revoked tasks."""
     if _REVOKED_HEADER in headers and (state := sys.modules.get("celery.worker.state")) is not None:
         state.revoked.add(headers["id"])
         headers["expires"] = None

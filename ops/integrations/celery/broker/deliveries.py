@@ -1,12 +1,13 @@
 """The consumers of a channel, and the messages that they have not acknowledged.
 
-The prefetch count applies to all consumers together. While the channel has room, a call waits at each of its
-queues, so more messages may arrive than fit. The surplus returns to its queue at once. A queue that was
-passed over in this way gets the next free place, so the queue with the fastest leader cannot starve the
-others.
+The prefetch count applies to all consumers together. While the channel is below that limit, it has a request
+for messages pending at each of its queues. So more messages may arrive than the limit allows. The channel
+returns each surplus message to its queue at once. Such a queue is "passed over", and gets the next free
+prefetch slot. That way the queue with the fastest leader cannot starve the others.
 
-A message that is requeued, or whose consumer dies, returns to the head of its queue. A Celery task that does
-so again and again would keep the others from running. So the consumer that gets it next moves it to the end.
+A message that is requeued, or whose consumer dies, returns to the head of its queue. A Celery task that keeps
+returning would block the tasks behind it. So the next consumer that receives such a task moves it to the end
+of the queue.
 """
 
 from __future__ import annotations
@@ -59,8 +60,8 @@ class Consumer:
         return ready if room is None else min(room, ready)
 
     def pop(self) -> Callable[[], bool]:
-        """Takes the next message. Returns a function that passes it to the callback and returns whether it
-        did so."""
+        """Takes the next message from the queue, and returns a function that delivers it. That function calls
+        the consumer's callback, and returns False if there was nothing to deliver."""
         # The last message may have expired since ``backlog``.
         tag = self._deliveries.admit(self.supply.pop(), self) if len(self.supply) else None
         self._deliveries.on_consumer_served(self)
@@ -131,7 +132,8 @@ class Deliveries:
                 share = min(spare, 1)
                 spare -= share
                 supply.allow(room, share)
-                if not supply.is_passed_over:  # Its call has already returned no message.
+                # The prefetcher has already found its queue empty, so take its share back.
+                if not supply.is_passed_over:
                     spare += share
             else:
                 others.append(supply)
@@ -167,8 +169,9 @@ class Deliveries:
             return consumer
 
     def admit(self, delivery: Delivery, consumer: Consumer | None) -> int | None:
-        """Registers a message as unacknowledged and returns its delivery tag. Returns None if the message is
-        lost or was already acknowledged, so the application must not receive it."""
+        """Registers a message as unacknowledged and returns its delivery tag. Returns None if the message was
+        lost with the session, or was already acknowledged. The application must not receive such a
+        message."""
         with self._inbox.changed:
             if delivery.is_lost:
                 delivery.abandon()
@@ -249,8 +252,9 @@ class Deliveries:
             self.finish_all(ABANDON)
 
     def finish(self, tag: int, outcome: Callable[[Delivery], None], *, multiple: bool = False) -> None:
-        """Settles a message by calling ``outcome`` on it; with ``multiple``, all messages up to this tag.
-        Skips messages that are already settled, as with ``no_ack``."""
+        """Settles the message with this tag by calling ``outcome`` on it. With ``multiple``, settles all
+        messages up to this tag. Skips messages that are already settled, such as those delivered with
+        ``no_ack``."""
         if type(tag) is not int:
             raise PreconditionFailed(f"{tag!r} is not a delivery tag; pass message.delivery_tag")
         with self._inbox.changed:
@@ -274,8 +278,8 @@ class Deliveries:
         return len(self._unacknowledged)
 
     def count_lost(self) -> int:
-        """Returns how many unacknowledged messages were lost with the session, so that other consumers may
-        have them by now."""
+        """Returns how many unacknowledged messages were lost with the session. Other consumers may have
+        received those messages by now."""
         with self._inbox.changed:
             # A ``no_ack`` message is held only while its parts are being read.
             held = self._unacknowledged.values()

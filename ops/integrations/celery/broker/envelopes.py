@@ -32,8 +32,8 @@ _PROPERTIES: Final = (
     "type",
     "user_id",
 )
-"""The AMQP properties, the only properties that are stored. Celery also passes a task's other options as
-properties, and those may not be JSON-serializable."""
+"""The names of the standard AMQP properties. Only these properties are stored. Celery also passes a task's
+other options as properties, but those may not be JSON-serializable."""
 _TTL_MIN: Final = 0.001
 _FRAMING_BYTES: Final = 64
 """An upper bound on the bytes that encoding adds to the fields of an envelope."""
@@ -44,7 +44,8 @@ class Envelope:
     """A message that is ready to be stored."""
 
     value: dict[str, Any]
-    """The value to store: the unchanged body, the routing key, and everything else as JSON."""
+    """The dict to store. ``body`` is the unchanged body, ``key`` is the routing key, and ``head`` has
+    everything else as JSON."""
     headers: Mapping[str, Any]
     priority: int
     due_in: float
@@ -65,13 +66,14 @@ class Envelope:
         return self.size > VALUE_BYTES_MAX
 
     def join_head_and_body(self) -> bytes:
-        """Returns the bytes to store in parts for a large message: the head, a zero byte (which JSON never
-        contains), and the body."""
+        """Returns the bytes to store for a large message, which are later split into parts. They are the JSON
+        head, a zero byte and the body. JSON never contains a zero byte."""
         return b"\0".join((self.value["head"].encode(), self.value["body"]))
 
     def make_stub(self, reference: bytes) -> dict[str, Any]:
-        """Returns the small placeholder that is queued instead of a large value stored in parts. Its head
-        keeps only the headers that listings need."""
+        """Returns a small placeholder to queue instead of a large message. ``reference`` points to the parts
+        in which the real message is stored. The placeholder keeps only the headers that are needed to list
+        tasks."""
         listed_headers = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
         return {"key": self.value["key"], "head": dumps({"headers": listed_headers}), "parts": reference}
 
@@ -102,7 +104,8 @@ def build_envelope(message: dict[str, Any], exchange: str, key: str, eta_lead: f
     if "expiration" in properties:
         ttl = max(0.0, _read_int_property(properties, "expiration") / 1000)
         if expires := task_fields(message).get("expires"):
-            # The task must reach a worker, however late. Only a worker can mark it as revoked.
+            # Give an expiring task no TTL. It must reach a worker even after it expires, because only a
+            # worker can mark it as revoked.
             delay, ttl = min(delay, max(ttl, _seconds_until(expires) or 0.0)), None
     priority = min(max(_read_int_property(properties, "priority"), 0), PRIORITY_MAX)
     value = {"key": key, "head": head, "body": body}
@@ -140,8 +143,8 @@ def headers_of(value: Any) -> dict[str, Any]:
 
 
 def reference_in(value: Any) -> bytes | None:
-    """Returns the reference to a large message's parts if the value is its stub (placeholder), otherwise
-    None."""
+    """If ``value`` is the placeholder of a large message, returns the reference to the message's stored
+    parts. Otherwise returns None."""
     reference = value.get("parts") if isinstance(value, dict) else None
     return reference if is_reference(reference) else None
 
