@@ -1,11 +1,11 @@
 """The codec of a handle, and the type variables of the classes that hold values.
 
-A handle turns values into bytes, and back, only through its codec. That is :data:`PLAIN` unless the handle
-was opened with ``type=``; see ``typed_codec.py``.
+A handle turns values into bytes, and back, only through its codec. The codec is :data:`PLAIN` unless the
+handle was opened with ``type=``; see ``typed_codec.py``.
 
-Without ``type=``, type checkers must see ``Any``, not ``Any | None``, which would make programs check each
-result. So a method that may return None has a first overload for ``self: Map[Never]``. Only ``Map[Any]``
-matches that.
+Without ``type=``, type checkers must see ``Any``, not ``Any | None``. Otherwise programs would have to check
+each result for None. So a method that may return None has a first overload for ``self: Map[Never]``. Only
+``Map[Any]`` matches that overload.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.primitives.wire.plain_codec import Codec as Codec
 V = TypeVar("V", default=Any)
 """The type of a handle's values."""
 D = TypeVar("D")
-"""The type of a ``default``."""
+"""The type of a method's ``default`` argument."""
 
 UNTYPED: Final[Any] = None
 """The default of ``type=``. Type checkers infer ``Any`` from it."""
@@ -28,7 +28,8 @@ UNTYPED: Final[Any] = None
 if TYPE_CHECKING:
 
     class OrNone(Generic[V]):
-        """A field that is ``V | None``, or ``Any`` without ``type=``."""
+        """The type of a field that may be None: ``V | None``, or ``Any`` if the handle was opened without
+        ``type=``."""
 
         @overload
         def __get__(self: OrNone[Never], instance: object, owner: object) -> Any: ...

@@ -21,7 +21,8 @@ from quorate.primitives.wire.position import Position
 BUFFER_BYTES: Final = 4 << 20
 """The default size of a watch's buffer."""
 PROGRESS: Final = 0
-"""The kind of an event that only says that the position has advanced. Only clients create it."""
+"""The event kind which only reports that the watch's position has advanced. Only clients create such
+events."""
 
 _NONE: Final[Any] = None
 
@@ -41,7 +42,7 @@ class Event(Generic[V]):
 
     - ``put``: the key has a new value.
     - ``removed``: a client removed the key.
-    - ``expired``: the key's time to live ended, or the session that it was bound to.
+    - ``expired``: the key's time to live ran out, or the session that the key was bound to ended.
     - ``cleared``: all keys of the partition were removed at once.
     - ``listed``: no change; an entry of the initial listing.
     - ``progress``: no change; the watch's position has moved on.
@@ -57,10 +58,10 @@ class Event(Generic[V]):
     previous: OrNone[V] = _NONE
     """The value before the change, if the watch asked for it and the history still has it."""
     revision: int = 0
-    """The revision of the change. It only grows within a partition; revisions of two partitions do not
-    compare."""
+    """The revision of the change. Revisions only grow within a partition. Revisions of different partitions
+    cannot be compared."""
     partition: int = 0
-    """The partition of the change. ``cleared`` concerns the keys whose events had the same partition."""
+    """The partition of the change. A ``cleared`` event removes only the keys of this partition."""
 
 
 class StreamEvent(NamedTuple):
@@ -78,8 +79,9 @@ class StreamEvent(NamedTuple):
 
 
 class WatchPort(Protocol):
-    """The events of one primitive, all partitions merged: each event once, those of one partition in order.
-    It resumes automatically after lost connections and leader changes.
+    """A stream of the events of one primitive, merged from all its partitions. Each event arrives once, and
+    the events of one partition arrive in order. The stream resumes automatically after lost connections and
+    leader changes.
 
     When the watch ends, ``pop`` and ``next`` first return the remaining events and then raise the reason.
     Only one task may use it.
@@ -88,7 +90,7 @@ class WatchPort(Protocol):
     @property
     def existed(self) -> bool:
         """Whether the primitive existed when the watch was entered. If not, the watch starts with the first
-        event after its creation."""
+        event after the primitive is created."""
 
     @property
     def is_in_client_thread(self) -> bool:
@@ -96,8 +98,8 @@ class WatchPort(Protocol):
 
     @property
     def position(self) -> Position | None:
-        """The position after the last event taken. It may be later, if no event for this watch occurs in
-        between. None while the primitive does not exist."""
+        """The position after the last event taken. The position may advance further while no event for this
+        watch occurs. None while the primitive does not exist."""
 
     async def __aenter__(self) -> WatchPort:
         """Waits until the watch is active: it includes every change made from then on. Returns at once if the
@@ -136,15 +138,17 @@ class EventShape:
     """Decodes a row's key and content to a value and a revision. Returns None for a row that is not an
     entry."""
     is_indexed: bool = False
-    """Whether keys are indexes, 8 bytes, which change when elements before them come and go."""
+    """Whether the keys are 8-byte indexes. An element's index changes when earlier elements are inserted or
+    removed."""
 
 
 class Listing:
-    """The progress of a watch's initial listing: one partition after the other, each in the order of keys.
+    """Tracks the progress of a watch's initial listing. Partitions are listed one after another, each in key
+    order.
 
     Every page shows the state at one revision, and the watch is active before the first page is requested. An
-    event is passed on if its key has been listed. Otherwise it is dropped, because a later page, which is
-    newer than the event, shows the key. So pages and events together always add up to the current state.
+    event is passed on if its key has been listed. Otherwise it is dropped, because a later page will show the
+    key's newer state. So pages and events together always add up to the current state.
     """
 
     __slots__ = (
@@ -211,11 +215,12 @@ class Listing:
 
 
 class IndexListing(Listing):
-    """The progress of a listing by index, of a primitive that is in one partition.
+    """Tracks the progress of an initial listing by index. The primitive has a single partition.
 
-    The first :attr:`count` elements are listed. Events among them are passed on and may change their number.
-    A page that was requested before such a change then begins too early or too late. If it is too late,
-    elements in between are missing, and the page is requested again from an earlier index.
+    The first :attr:`count` elements have been listed. Events that concern these elements are passed on, and
+    may change the count. A page that was requested before such a change then begins too early or too late. If
+    the page begins too late, elements in between are missing, and the page is requested again from an earlier
+    index.
     """
 
     __slots__ = ("_overlap", "_start", "count")

@@ -38,7 +38,7 @@ _SINGLE_KEY_PAGE_ROWS: Final = 4
 
 @runtime_checkable
 class _FollowingPort(Protocol):
-    """A :class:`WatchPort` that can serve a cache."""
+    """A :class:`WatchPort` with the additional methods that a client-side cache needs."""
 
     def keep_writes_whole(self) -> None:
         """Delivers the events of a revision together from now on; see :meth:`Watch._keep_writes_whole`."""
@@ -50,17 +50,17 @@ class _FollowingPort(Protocol):
 class Watch(Generic[V]):
     """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
 
-    Each change comes exactly once, and the changes of one partition in the order in which they happened. The
-    watch resumes automatically after lost connections, leader changes, node restarts and a late renewal of
-    the token. When a call of the same client returns, everything that it did or saw is already in the watch's
-    buffer.
+    Each change comes exactly once, and the changes of one partition come in the order in which they happened.
+    The watch resumes automatically after lost connections, leader changes, node restarts and a late renewal
+    of the token. When a call of the same client returns, every change that the call made or saw is already in
+    the watch's buffer.
 
     Iterating waits for the next event. After the last event it raises the reason why the watch ended:
-    ``WatchOverflow`` if the buffer was full while an answer waited for an event that did not fit;
-    ``Compacted`` if the position is no longer in the history; ``Deleted`` if the primitive was deleted;
-    ``BadPosition`` for a position of another cluster or primitive; ``Unavailable`` if an answer waited 10
-    seconds for events that no reachable replica had. A watch is for one task, which may call the same client
-    inside the loop.
+    ``WatchOverflow`` if the answer to a call had to wait for an event, and the buffer had no room for that
+    event; ``Compacted`` if the position is no longer in the history; ``Deleted`` if the primitive was
+    deleted; ``BadPosition`` for a position of another cluster or primitive; ``Unavailable`` if the answer to
+    a call waited 10 seconds for events, and no reachable replica had them. Only one task may use a watch.
+    That task may call the same client inside the loop.
     """
 
     __slots__ = (
@@ -209,7 +209,8 @@ class Watch(Generic[V]):
         return None if event is None else self._decode_event(event)
 
     async def _list_next_page(self, listing: Listing) -> None:
-        """Reads the next page. Events of keys that are not listed yet are dropped: a later page has them."""
+        """Reads the next page of the listing. Drops events for keys that are not listed yet, because a later
+        page will show those keys."""
         self._drain(listing)
         partition = listing.partition
         if self._ready or partition is None:
@@ -289,7 +290,8 @@ class WatchedHandle(Handle):
 
 
 class PinnedHandle(WatchedHandle, Generic[V]):
-    """A handle of a type that keeps values in a single partition, and has no options of its own."""
+    """Base class for handles of types that keep their values in a single partition and have no options of
+    their own."""
 
     __slots__ = ()
 
@@ -309,7 +311,8 @@ class KeyedHandle(WatchedHandle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     PARTITIONS: ClassVar[int | None] = None
-    """The default number of partitions of a new primitive: 0 for pinned, None for ``PARTITIONS_DEFAULT``."""
+    """The default number of partitions of a new primitive. 0 means that the primitive is pinned to a single
+    slot. None means ``PARTITIONS_DEFAULT``."""
 
     __slots__ = ()
 
@@ -326,18 +329,18 @@ class KeyedHandle(WatchedHandle, Generic[V]):
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
-        - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
-          that concern all keys always come.
+        - ``key`` or ``prefix`` limit the events to a key, or to keys that have the prefix's type and start
+          with the prefix. Events that concern all keys always come.
         - ``position`` continues where another watch stopped, or after what a client has seen.
         - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
           repetition. Changes of keys that are already listed may come in between.
         - ``previous`` adds the values that were replaced.
-        - ``progress`` adds a ``progress`` event after the listing, even if that is empty, and, at most once a
-          second, when ``position`` has moved on without an event.
+        - ``progress`` adds a ``progress`` event after the listing, even if the listing is empty. It also adds
+          one, at most once a second, when ``position`` has advanced without an event.
         - ``buffer_bytes`` is the approximate size of the buffer for events that you have not read yet.
 
-        A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-        first event.
+        A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+        created, and begins with the first event.
         """
         return self._watch(
             key=None if key is None else encode_key(key),

@@ -4,7 +4,7 @@ Start with ``applier.py``, which applies committed entries and answers queries. 
 
 - ``commands.py``: applies each command of a session exactly once, and in order
 - ``transactions.py``: applies the steps of one slot together; ``two_phase/``: transactions across groups
-- ``execution.py``, ``context.py``: call a state machine under a savepoint, and give it its state
+- ``execution.py``, ``context.py``: call a state machine under a savepoint, and give it access to its state
 - ``timers.py``, ``firing.py``: store timers, and run those that are due
 - ``slots.py``, ``moving/``: the slots that the group serves, and how they move to another group
 - ``inspection.py``: answers administrators' questions

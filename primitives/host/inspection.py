@@ -69,14 +69,15 @@ class Inspection:
         return total
 
     def list_user_machines(self, slots: Slots) -> list[Instance]:
-        """Returns the users' state machines that have had a call, and are not stopped. Reads every slot."""
+        """Returns the user-written state machines that have been called at least once and are not stopped.
+        Reads every slot."""
         digests = [self._instances.slot_table(slot, HostTable.DIGEST) for slot in slots.list_owned()]
         instances = [self._instances.find(target_of(key)) for table in digests for key, _ in table.scan()]
         return [instance for instance in instances if instance is not None and not is_inert(instance)]
 
     def find_with_holds_or_timers(self, slots: Slots) -> set[Target]:
-        """Returns the partitions that have a hold, or a timer of a user's state machine. Scans all holds and
-        all timers."""
+        """Returns the partitions in which a session holds something, and those in which a user-written state
+        machine has armed a timer. Scans all holds and all timers."""
         tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
         keys = {
             target_of(row[: TARGET.size])
@@ -98,9 +99,10 @@ class Inspection:
         return sum([target[2] < ATTENDED for dedup in dedups for target in _load_pending(dedup).values()])
 
     def held(self, numbers: Iterable[int], start: bytes, ids_max: int) -> tuple[list[bytes], bytes | None]:
-        """Returns up to ``ids_max`` encoded ids of primitives in which the live sessions with these
-        ``numbers`` wait or hold something, such as a lock. Also returns the cursor to pass as ``start`` for
-        the next page, or None at the end. Only the last page has fewer than ``ids_max`` ids."""
+        """Lists one page of the primitives in which the given live sessions wait or hold something, such as a
+        lock. ``numbers`` are the session numbers. Returns up to ``ids_max`` encoded primitive ids, and the
+        cursor to pass as ``start`` for the next page (None at the end). Only the last page has fewer than
+        ``ids_max`` ids."""
         alive = self._sessions.alive
         # Sort in the order of the rows, which does not change when a JOIN passes a slot to another
         # registration.
@@ -182,7 +184,7 @@ class Inspection:
         return self._context
 
     def get_offset_ms(self, slot: int) -> int:
-        """Returns how far a slot's log time is ahead of its group's."""
+        """Returns by how many milliseconds a slot's log time is ahead of the group's log time."""
         moved = self._slots.moved.get(slot)
         return 0 if moved is None else moved.offset_ms
 
@@ -235,13 +237,14 @@ class Inspection:
         return [(self.get_session_id(target[0], claim.session), claim) for claim in claims]
 
     def type_of(self, target: Target) -> int:
-        """Returns the type of a partition's primitive; 0 if the group does not have it."""
+        """Returns the type of a partition's primitive; 0 if the group does not have the partition."""
         instance = self._instances.find(target)
         return 0 if instance is None else instance.type
 
 
 def _load_pending(dedup: DeduplicationTable) -> dict[int, Target]:
-    """Returns a table's waiting commands, by sequence number. A moved slot's table is loaded on first use."""
+    """Returns the waiting commands of a deduplication table, by sequence number. Loads the table first if
+    necessary, as for a slot that has moved here."""
     if not dedup.is_loaded:
         dedup.load_all()
     return dedup.pending

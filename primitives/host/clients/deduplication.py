@@ -2,8 +2,8 @@
 commands.
 
 A client that repeats a command gets the stored answer, so a command takes effect only once (see
-``commands.py``). Answers are stored until the client acknowledges them. Consecutive answers that are OK
-without a result are stored as one *run*.
+``commands.py``). Answers are stored until the client acknowledges them. Consecutive commands that succeeded
+without a result share one compact record, called a *run*.
 
 A flush writes one row with all short answers. A long answer or a deferred command has a row of its own, and a
 long answer is dropped from memory once it is written.
@@ -91,25 +91,25 @@ class DeduplicationTable:
         self.last = 0
         """The sequence number of the last applied command."""
         self.floor = 0
-        """The client has acknowledged all answers up to this sequence number, except for those still stored.
-        Invariant: ``floor <= last``."""
+        """The sequence number up to which the client has acknowledged its answers. The client may exempt
+        single answers, which then stay stored. Invariant: ``floor <= last``."""
         self._single_answers: dict[int, tuple[bytes, Target | None]] = {}
-        """The stored answers that are not part of a :class:`_Run`, by sequence number, each with the
-        partition that its command addressed. A long answer that is only in the store appears as
+        """The stored answers that are not part of a :class:`_Run`. Maps each sequence number to the answer
+        and the partition that the command addressed. A long answer that is only in the store appears as
         :data:`_WRITTEN`."""
         self._runs: list[_Run] = []
         """The runs of plain OK answers, in ascending order. Invariant: ``floor < run.first <= run.last``."""
         self._run_answer_count = 0
         """The number of answers in runs: ``sum(run.last - run.first + 1 for run in _runs)``."""
         self.pending: dict[int, Target] = {}
-        """The commands that wait for a deferred reply: the partition that each addressed, by sequence
-        number."""
+        """The commands that wait for a deferred reply. Maps each sequence number to the partition that the
+        command addressed."""
         self._below_floor: dict[int, None] = {}
         """The sequence numbers ``<= floor`` whose answers are still stored. Invariant: each is a key of
         ``_single_answers``."""
         self._saved: dict[int, bool] = {}
-        """For each sequence number that has a separate row in the store: whether that row has the command's
-        current answer."""
+        """The commands that have a separate row in the store. Maps each sequence number to whether that row
+        holds the command's current answer."""
         self.dirty = False
         self.removed = False
         self.is_loaded = True
@@ -165,9 +165,9 @@ class DeduplicationTable:
             self._below_floor[sequence] = None
 
     def store_run(self, first: int, count: int, revision: int, target: Target) -> None:
-        """Stores in compact form that the session's next ``count`` commands, from the sequence number
-        ``first`` on, succeeded without a result. They addressed the partition ``target``, and have
-        consecutive revisions from ``revision`` on."""
+        """Records in compact form that the session's next ``count`` commands succeeded without a result.
+        Their sequence numbers start at ``first``, and their revisions are consecutive and start at
+        ``revision``. All of them addressed the partition ``target``."""
         self._runs.append(_Run(first, first + count - 1, revision, target))
         self._run_answer_count += count
 
@@ -182,8 +182,8 @@ class DeduplicationTable:
         """Drops the stored answers that the client has received: those up to the sequence number ``floor``,
         except for the sequence numbers in ``exceptions``. Commands that wait for a deferred reply stay.
 
-        The exceptions are answers that the client still needs. Without them, one call that waits for a lock
-        would keep the answers of all later commands stored.
+        The exceptions are answers that the client still needs. Without exceptions, a single call that waits
+        for a lock would force the group to keep the answers of all later commands.
         """
         if self._runs:
             self._acknowledge_runs(floor, exceptions)
@@ -260,8 +260,9 @@ class DeduplicationTable:
 
     def _flush_separate_rows(self, sink: Sink, long_answers: dict[int, tuple[bytes, Target | None]]) -> None:
         """Writes a separate row for each command that waits for a deferred reply, and for each answer that is
-        too long for the table's main row. Deletes such rows that are no longer needed. ``long_answers`` has
-        the long answers with their commands' partitions, by sequence number."""
+        too long for the table's main row. Also deletes the separate rows that are no longer needed.
+        ``long_answers`` maps a sequence number to the long answer and the partition that the command
+        addressed."""
         saved = self._saved
         prefix = self._separate_row_prefix()
         for sequence in [at for at in saved if at not in long_answers and at not in self.pending]:

@@ -4,12 +4,14 @@ back.
 The rule: **while a call is marked, no leader has sent its reply.** Only a leader can know that, so it sets
 the mark by an UNSENT record (``shards/replica/group/undelivered.py``). From then on, the reply is sent only
 for a retry of the call. Each retry is logged, and removes the mark on every replica before it is answered.
-The one exception is a session whose end is proposed: a reply may still be sent, but its client ignores it.
+The one exception applies once the session's end has been proposed: a reply may still be sent, but its client
+ignores it.
 
-A mark is a row under its slot. So it outlasts leaders and restarts, and snapshots and moves include it.
+A mark is stored as a row of the call's slot. So it survives leader changes and restarts, and snapshots and
+moves include it.
 
-Nothing here depends on the feature level: a slot may bring marks to a group whose entries still carry a
-lower one. Without marks, nothing here has an effect.
+Nothing here depends on the feature level: a slot may bring marks to a group whose entries still carry a lower
+level. Without marks, nothing here has an effect.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ _KEY: Final = struct.Struct(">QQ")
 """The key of a mark: the session's number in the slot, and the call's sequence number."""
 _MARKED: Final = b"\x01"
 _BYTES_PER_ROW: Final = 4096
-"""When a grant is taken back, this many of its bytes count as one row against the cleanup step's budget."""
+"""The number of bytes that count as one row of a cleanup step's budget, when the step takes back a grant."""
 
 
 class UnsentMarks:
@@ -83,25 +85,25 @@ class UnsentMarks:
         dedup = session.dedups[record.slot]
         for sequence in record.sequences:
             if sequence > dedup.last:
-                # The call was refused when it was applied. Its next copy will not count as a retry, so it
-                # would not remove the mark.
+                # The call was refused when it was applied, so do not mark it. If the client sends it again,
+                # that will not count as a retry, and would not remove the mark.
                 continue
             self._tables.begin()
             self._table(record.slot).put(_KEY.pack(record.number, sequence), _MARKED)
         return encode_answer(Code.OK, revision)
 
     def remove(self, dedup: DeduplicationTable, sequence: int) -> None:
-        """Forgets that the reply to a call was never sent, for example because a retry now fetches the reply.
-        Does nothing if that was not recorded. This sets a new savepoint, so do not call it while a state
-        machine is executing."""
+        """Removes a call's "reply never sent" mark, for example because a retry now fetches the reply. Does
+        nothing if the call is not marked. This sets a new savepoint, so do not call it while a state machine
+        is executing."""
         if self.has(dedup, sequence):
             self._tables.begin()
             self._table(dedup.slot).delete(_KEY.pack(dedup.session, sequence))
 
     def take_back(self, dedup: DeduplicationTable, rows_left: int) -> int:
-        """Gives back what an ended session obtained by replies that were never sent to its client, such as a
-        queue's elements. ``dedup`` is the session's deduplication table in one slot; the oldest call comes
-        first.
+        """Undoes the grants of an ended session whose replies were never sent to the client. For example, an
+        element goes back to its queue. ``dedup`` is the session's deduplication table in one slot. The oldest
+        call is handled first.
 
         ``rows_left`` limits the work, measured in written rows. Returns what remains of that limit; if that
         is 0 or less, call this method again in a later cleanup step.
@@ -116,8 +118,8 @@ class UnsentMarks:
         return rows_left
 
     def _withdraw(self, dedup: DeduplicationTable, sequence: int) -> int:
-        """Gives back to its primitive whatever the call with this sequence number obtained, such as a queue's
-        element. Returns the work done, measured in written rows."""
+        """Undoes the grant of the call with this sequence number. For example, an element goes back to its
+        queue. Returns the work done, measured in written rows."""
         stored = dedup.find(sequence)
         if stored is None:
             return 0

@@ -62,8 +62,8 @@ class EffectsApplier:
     def apply(
         self, instance: Instance, session: int, sequence: int, args: list[Any], body: bytes
     ) -> tuple[int, bytes]:
-        """Applies a command of a user's state machine, and returns its code and encoded answer. After
-        OUT_OF_ORDER, the command must not consume its sequence number."""
+        """Applies a command for a user-written state machine, and returns the status code and the encoded
+        answer. If the code is OUT_OF_ORDER, the caller must not consume the command's sequence number."""
         if args or not body:
             return self._refuse_as_stale()
         expected_stamp, stamp, caller, code, parts = HEAD.unpack_from(body)
@@ -129,7 +129,8 @@ class EffectsApplier:
             self._apply_action(instance, action, first, second)
         if payload.rows or payload.actions:
             if own_table.get(STAMP_KEY) is None and instance.digest is None:
-                instance.set_digest(NEW_DIGEST_ROW)  # A starting node finds the state machines by these rows.
+                # On startup, a node finds the user-written state machines by their digest rows.
+                instance.set_digest(NEW_DIGEST_ROW)
             own_table.put(STAMP_KEY, stamp)
         return code, payload.result
 

@@ -1,4 +1,4 @@
-"""Calls a user's code on a draft of its state, so that a failing call affects nothing but itself."""
+"""Runs user code on a draft of a state machine's state, so that a failing call affects nothing else."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ from quorate.primitives.wire.records import U64
 
 
 class CallInvoker:
-    """Runs the commands and due calls of a group's state machines. A call that fails leaves no change in its
-    draft. The argument ``identity`` lets the watchdog recognize a resent call."""
+    """Runs the commands, timers and ``session_ended`` hooks of user-written state machines on drafts of their
+    state. A call that fails leaves its draft unchanged. The methods' argument ``identity`` lets the watchdog
+    recognize a resent call."""
 
     __slots__ = ("_comparing", "_group", "_guard")
 
@@ -81,8 +82,8 @@ class CallInvoker:
         """Calls ``function``. Raises :class:`CallFailed` in place of an error that would stop the node.
 
         In a node that is embedded in a program, SystemExit or KeyboardInterrupt may come from that program's
-        signal handler, and must then propagate. Only a second run shows whether the call itself raises the
-        error.
+        signal handler, and must then propagate. So the method runs the call a second time, to find out
+        whether the call itself raises the error.
         """
         value, error = self._attempt(draft, identity, function)
         if error is None:

@@ -1,6 +1,6 @@
 """The context in which the leader runs the calls of a user's state machine. It changes no replicated state.
 
-A draft has ``Tables`` of its own, whose store is the state machine's applied state. So a call has the same
+A draft has ``Tables`` of its own, which read from the state machine's applied state. So a call has the same
 limits and scans as in a replica. The effects that are not applied yet stay in these tables' write buffers.
 """
 
@@ -23,12 +23,13 @@ from quorate.primitives.wire.records import U64
 
 _HANDLE: Final = struct.Struct(">QQ")
 _FIRST_TIMER: Final = 3 << 62
-"""The highest bit marks the timers of users' state machines; see ``timers.py``."""
+"""The number from which a draft counts its timers. The highest bit marks the timers of user-written state
+machines; see ``timers.py``."""
 _HANDLE_BYTES_MAX: Final = 64
 _CACHE_BYTES: Final = 1 << 20
 _APPLIED_CALLS_KEPT: Final = 64
-"""Rebuilding a draft's write buffers takes time, so it happens only once they hold the rows of more than this
-many applied calls."""
+"""The number of already applied calls whose rows a draft may keep in its write buffers. Above this number,
+the draft rebuilds the buffers. Rebuilding takes time, so it is not done after each call."""
 
 
 class _AppliedRows:
@@ -52,7 +53,8 @@ class _AppliedRows:
 
 
 class Draft(Context):
-    """A state machine as it will be once the leader's effects are applied."""
+    """The leader's prediction of a state machine's state: the applied state plus the effects that are not
+    applied yet. The leader runs calls in this context."""
 
     __slots__ = (
         "_actions",
@@ -86,8 +88,8 @@ class Draft(Context):
         self._applied_in_buffers = 0
         """The number of already applied calls whose rows are still in the write buffers."""
         self._due_change_counts: Final[dict[bytes, int]] = {}
-        """For each due call (a pending timer or hook), by key: the number of unapplied effects that change or
-        remove it."""
+        """Maps the key of each due call (a pending timer or hook) to the number of unapplied effects that
+        change or remove that call."""
         self._actions: list[tuple[int, bytes, bytes]] = []
         self._alive: dict[int, None] = {}
         self.failure = ""
@@ -190,7 +192,8 @@ class Draft(Context):
                 self._due_change_counts[key] = count
 
     def due_row(self, key: bytes) -> bytes | None:
-        """Returns the row of a due call. None if it is gone, or if unapplied effects may remove it."""
+        """Returns the row of a due call (a pending timer or hook). Returns None if the call is gone, or if
+        unapplied effects may remove it."""
         return None if key in self._due_change_counts else self.instance.table(OWN_TABLE).get(key)
 
     def close(self) -> None:
@@ -229,7 +232,8 @@ class Draft(Context):
     def is_alive(self, session: int) -> bool:
         is_alive = self._sessions.is_alive_in(self.instance.key[0], session)
         if is_alive:
-            self._alive[int(session)] = None  # Replicas cannot decode an equal float.
+            # Convert to int: user code may pass a float, which replicas could not decode.
+            self._alive[int(session)] = None
         return is_alive
 
     def arm(self, deadline_ms: int, payload: bytes) -> bytes:
@@ -252,8 +256,8 @@ class Draft(Context):
     def emit(
         self, kind: int, key: bytes, value: bytes = b"", *, previous: bytes = b"", kept: bool = False
     ) -> bytes:
-        """Records a watch event. Returns empty bytes instead of an id, since the event gets its id only when
-        it is applied."""
+        """Records a watch event. Returns empty bytes instead of an event id, since the event gets its id only
+        when the effects are applied."""
         self._tables.take(True)
         self.add_action(Action.EMIT, bytes((kind,)) + key, value)
         return b""

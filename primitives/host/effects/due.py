@@ -1,8 +1,10 @@
-"""Stores the timers and ended sessions of users' state machines until the leader has run their calls.
+"""Stores the *due calls* of user-written state machines until the leader has run them. A due call is a timer
+that has fired, or the ``session_ended`` hook for a session that has ended.
 
-A replica notes the state machine when it stores such a call, so a new leader knows of it at once. A reminder
-timer notes it again until no call is left. As in ``failing.py``, that is how a replica learns of the calls
-after a restart, a snapshot, a move or a restore.
+When a replica stores such a call, it adds the state machine to a set in memory, so a new leader knows of the
+call at once. A reminder timer keeps adding the state machine again until no call is left. As in
+``failing.py``, that timer is how a replica learns of the calls after a restart, a snapshot, a move or a
+restore.
 """
 
 from __future__ import annotations
@@ -24,8 +26,8 @@ SESSION_KEYS: Final = DUE_KEYS + b"\0"
 """The key prefix of due ``session_ended`` calls. The session number follows, and the row counts the ended
 session's remaining holds."""
 TIMER_KEYS: Final = DUE_KEYS + b"\1"
-"""The key prefix of due timers. The handle follows, so they sort by deadline, and the row is the timer's
-payload."""
+"""The key prefix of due timers. The timer's handle follows the prefix, so the rows sort by deadline. Each row
+holds the timer's payload."""
 
 
 class DueCalls:
@@ -53,8 +55,8 @@ class DueCalls:
         self._context.arm_host_timer(HostTimer.DUE, instance, REMIND_MS)
 
     def unhold(self, instance: Instance, session: bytes) -> None:
-        """Removes one hold of an ended session. Once none is left, its due ``session_ended`` call is
-        dropped."""
+        """Removes one hold of an ended session. When no hold is left, drops the session's pending
+        ``session_ended`` call."""
         table, key = instance.table(OWN_TABLE), SESSION_KEYS + session
         row = table.get(key)
         if row is None:
@@ -73,9 +75,10 @@ class DueCalls:
         return keys
 
     def on_reminder(self, payload: bytes) -> None:
-        """Handles the reminder timer: notes the state machine again if it still has due calls. Also removes
-        the orphaned parts of a large payload, whose leader failed before logging the rest. That is safe
-        because a leader logs nothing between the parts, so no timer fires in between."""
+        """Handles the reminder timer. If the state machine still has due calls, adds it to ``machines``
+        again. Also removes orphaned parts of a large payload, which remain if a leader failed before it
+        logged all parts. Removing them is safe: a leader logs nothing between the parts of a payload, so this
+        timer cannot fire between them."""
         key = target_of(TARGET_TIMER.unpack(payload)[2])
         self.machines.pop(key, None)
         instance = self._instances.find(key)

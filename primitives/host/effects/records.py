@@ -1,4 +1,5 @@
-"""The effects of a call in the log, and the rows that the host keeps for them. Both are persistent formats.
+"""Defines how the log stores the effects of a call, and which bookkeeping rows the group keeps for effects.
+Both formats are persistent.
 
 Effects are the body of a command that has no arguments, or of an internal record. They have a head, and a
 payload in MessagePack::
@@ -6,8 +7,9 @@ payload in MessagePack::
     head:     expected stamp (8 bytes), new stamp (8 bytes), caller u64, code u8, parts u32
     payload:  [result, {table number u8 and key: row or nil}, [[action, bytes, bytes], ...], [session, ...]]
 
-A large payload precedes its head in the log, in ``parts`` records. An empty body has no effects, and is
-always stale. The leader logs it for a call that it did not run, such as a retry.
+A large payload is split into ``parts`` separate records, which precede the head in the log. An empty body has
+no effects, and is always stale. The leader logs an empty body for a call that it did not run, such as a
+retry.
 """
 
 from __future__ import annotations
@@ -26,11 +28,11 @@ FIRST_STAMP: Final = bytes(8)
 """The stamp of a state machine that no effects have changed."""
 
 OWN_TABLE: Final = 0
-"""The number of the state machine's table in which the host keeps the keys below. These rows therefore move
-and are deleted with the state machine's other rows. Exports leave them out."""
+"""The number of the state machine's table that holds the bookkeeping rows with the keys below. Because they
+are in one of its tables, these rows move and are deleted with the state machine. Exports leave them out."""
 STAMP_KEY: Final = b"\xff\0\4"
 TIMERS_KEY: Final = b"\xff\0\5"
-"""The key of the row that counts the timers that the state machine has set."""
+"""The key of the state machine's timer counter: the number of timers that it has armed so far."""
 DUE_KEYS: Final = b"\xff\0\6"
 PART_KEYS: Final = b"\xff\0\7"
 KEYS_END: Final = b"\xff\0\x08"
@@ -44,7 +46,8 @@ class Action:
     DISARM: Final = 2
     """Disarms a timer. Argument: its handle."""
     EMIT: Final = 3
-    """Emits an event. Arguments: its kind (1 byte) followed by its key, and its value."""
+    """Emits a watch event. The first argument is the event's kind (1 byte) followed by its key. The second is
+    its value."""
     HOLD: Final = 4
     UNHOLD: Final = 5
     """Removes a session's hold. Argument: the session's number."""
@@ -55,15 +58,16 @@ class Action:
 
 
 class MachineOp:
-    """The operations of internal records for users' state machines. Never renumber."""
+    """The operation codes of internal records for user-written state machines. Never renumber them."""
 
     MARK: Final = 0
-    """Does nothing. Its entry carries the feature level into a group that no client uses."""
+    """Does nothing. It is logged so that a group which no client uses still gets a log entry with the current
+    feature level."""
     RUN: Final = 1
-    """A due call in the leader's queue, with the arguments ``[target, key]``. It becomes ``EFFECTS`` once it
-    has run."""
+    """A request in the leader's queue to run a due timer or hook, with the arguments ``[target, key]``. After
+    running the call, the leader logs an ``EFFECTS`` record in its place."""
     EFFECTS: Final = 2
-    """The effects of a due call. The arguments are ``[target]``, and the body has the effects."""
+    """The effects of a due timer or hook. The arguments are ``[target]``, and the body has the effects."""
     PART: Final = 3
     """One part of a large payload. The arguments are ``[target, index]``, and the body has the part."""
 
@@ -78,8 +82,8 @@ class Payload(NamedTuple):
     rows: dict[bytes, bytes | None]
     actions: list[tuple[int, bytes, bytes]]
     alive: list[int]
-    """The sessions that the call saw alive. Those that it saw as ended need no check, because they stay
-    ended."""
+    """The sessions that were alive when the call checked them. Replicas check these again. Sessions that had
+    already ended need no check, because they stay ended."""
 
 
 _encode: Final[Any] = msgpack.Encoder().encode
@@ -95,12 +99,12 @@ def encode_payload(payload: Payload) -> bytes:
 
 
 def decode_payload(data: bytes) -> Payload:
-    """Decodes a payload whose hash was checked."""
+    """Decodes a payload. The caller must have verified its hash."""
     payload: Payload = tuple.__new__(Payload, _decode(data))
     return payload
 
 
 def next_stamp(stamp: bytes, payload: bytes) -> bytes:
-    """Returns the stamp after the effects with this encoded payload. Equal stamps mean equal histories,
-    whichever leader or group has logged them."""
+    """Returns a state machine's next stamp, a running hash of its effects, from the previous ``stamp`` and an
+    encoded ``payload``. Equal stamps mean equal histories, whichever leader or group has logged them."""
     return xxh3_64_digest(stamp + xxh3_64_digest(payload))

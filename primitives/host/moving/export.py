@@ -47,9 +47,10 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U64
 
 ACTIVATION: Final = struct.Struct(">16sQQI")
-"""The header of an ACTIVATE body. It has the hash of all chunks, the source's revision, the number of its
-timers, and the number of slots with the source's feature level in the upper byte. A :data:`SLOT_TIME` for
-each slot follows, then the numbers of sessions that have ended since they were staged."""
+"""The header of an ACTIVATE body. Its fields are the hash of all chunks, the source's revision, the number of
+timers that the source has created, and the number of slots. The upper byte of the last field holds the
+source's feature level. After the header comes one :data:`SLOT_TIME` for each slot. Last come the numbers of
+the sessions that have ended since they were staged."""
 LEVEL_SHIFT: Final = 24
 """The bit position of the source's feature level in the last field of ``ACTIVATION``. Below level 5 that byte
 is 0, as in earlier releases."""
@@ -111,19 +112,19 @@ class SlotExport:
         """The exported slots that have never moved before. Their timers are stored in the group's timer
         table, not under the slot."""
         self._timers: dict[bytes, int] = {}
-        """The slot of each timer to export from the group's timer table, by handle. It has only the timers
-        seen so far."""
+        """Maps a timer's handle to its slot, for the timers that are exported from the group's timer table.
+        Only the timers seen so far are included."""
         prefixes = [U16.pack(slot) for slot in slots]
         if self._never_moved:
             prefixes.append(_TIMERS)
         self._to_copy: Final = RangeReader(prefix_ranges(prefixes))
         self._drops: list[tuple[bytes, bytes]] = []
         self._dirty: dict[bytes, None] = {}
-        """The keys of changed rows that must still be sent, in the form that the keys have in the target
-        group."""
+        """The keys of the changed rows that must still be sent. Each key has the form that it will have in
+        the target group."""
         self._is_frozen = False
         self._sessions: list[Session] | None = None
-        """The sessions with rows in the slots that must still be sent. It is None until all other rows are
+        """The sessions that use the moving slots and have not been sent yet. None until all other rows are
         sent."""
         self._staged: dict[int, None] = {}
         """The numbers of live sessions that were sent."""
@@ -148,9 +149,9 @@ class SlotExport:
         return self._sessions is not None and not self.rows_left
 
     def stage(self, bytes_max: int, budget: WorkBudget | None = None) -> bytes | None:
-        """Returns the body of the next chunk of rows for the slots' new group, which exceeds ``bytes_max`` by
-        at most about one row. Returns None if none of the examined rows had to be sent. It reads until
-        ``budget`` is spent, by default the budget of a whole round.
+        """Returns the body of the next chunk of rows for the target group. The chunk exceeds ``bytes_max`` by
+        at most about one row. Returns None if none of the examined rows had to be sent. Reading stops when
+        ``budget`` is spent. The default budget is that of a whole round.
 
         The store must already have the rows of the last flush, or outdated rows would be sent.
         """
@@ -234,9 +235,9 @@ class SlotExport:
     def _encode_session(self, session: Session) -> bytes:
         """Encodes a session that has state in the moving slots, as a row to send to their new group.
 
-        The row has the session's state, id, registration counter and timeout (``SESSION_HEAD``). For each
-        moving slot that the session uses, the numbers that identify the session there follow
-        (``SLOT_NUMBERING``).
+        The row has the session's state, id, registration counter and timeout (``SESSION_HEAD``). Then comes
+        one ``SLOT_NUMBERING`` for each moving slot that the session uses, with the numbers that identify the
+        session in that slot.
         """
         state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
         if session.alive:
@@ -295,17 +296,17 @@ class SlotExport:
             self._drops.append((first, last))
 
     def on_flushed(self) -> None:
-        """Tells this copy of moving slots that everything applied so far is flushed. If the slots are frozen
-        by now, the store has their final state, and the copy can be completed. Freezing alone is not enough,
-        because the copy reads only from the store."""
+        """Notifies this export that everything applied so far is flushed. If the slots are frozen by now, the
+        store has their final state, and the export can be completed. Freezing alone is not enough, because
+        the export reads only from the store."""
         frozen = self._slots.frozen.get(self.move)
         if frozen is not None and frozen.attempt == self.attempt:
             self._is_frozen = True
 
 
 def staged_prefix(move: int) -> bytes:
-    """Returns the key prefix under which the target group of a slot move keeps the arriving sessions until it
-    serves the slots."""
+    """Returns the key prefix for the sessions that arrive with a slot move. The target group keeps them under
+    this prefix until it serves the slots."""
     return host_prefix(GROUP_SLOT, HostTable.STAGED) + U64.pack(move)
 
 
@@ -314,8 +315,8 @@ def _timer_key(slot: int, handle: bytes) -> bytes:
 
 
 class TrackingSink:
-    """A sink that forwards the writes of a flush to the real sink, and reports the changed keys to the
-    running copies of moving slots."""
+    """A sink that forwards the writes of a flush to the real sink. It also reports the changed keys to each
+    :class:`SlotExport` in progress."""
 
     __slots__ = ("_exports", "_sink")
 

@@ -1,16 +1,18 @@
-"""JOIN: a client's registration takes over its row in a slot that has moved.
+"""Applies JOIN. After a slot has moved, JOIN attaches the client's state in that slot to the client's session
+in the new group.
 
-A session's *row* in a slot is its deduplication table there, with all that it holds and awaits. A slot brings
-these rows under inherited sessions, which expire unless they are renewed. The client names a row that it
-still needs by its *incarnation*, and the row passes to the client's own registration. Then one lease covers
-everything that the client has in the group. ``router/session/delivery/joins.py`` is the client's side.
+A session's *row* in a slot is its deduplication table there, with all its grants and waiting calls. A slot
+brings these rows under inherited sessions, which expire unless they are renewed. If the client still needs a
+row, it sends a JOIN with the row's *incarnation* number, and the row passes to the client's own registration.
+Then one lease covers everything that the client has in the group. ``router/session/delivery/joins.py`` is the
+client's side.
 
-The trap: ACTIVATE must not pass the row by itself. The client may be ending its registration in the target at
-that moment, because it holds nothing there, and would release a lock that it still relies on
-(``tests/models/moved_lease.py``).
+The trap: ACTIVATE must not transfer the row automatically. The client may be ending its registration in the
+target at that moment, because it holds nothing there. That would release a lock that the client still relies
+on (``tests/models/moved_lease.py``).
 
-A row that was created by an ordinary command has the number of that command's registration as its
-incarnation. For any later row in the slot, the client chooses a higher one.
+If an ordinary command creates a row, the row's incarnation is the command's session number. For any later row
+in the slot, the client chooses a higher incarnation.
 """
 
 from __future__ import annotations
@@ -51,12 +53,13 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
             sessions.create_dedup(registered, slot, registered.number, incarnation)
         return Code.OK, []
     inherited = moved.clients.get((incarnation, registered.id))
-    if inherited is not None and inherited.closing:  # The row must not escape an administrator's CLOSE.
+    # A JOIN must not rescue state from a session that an administrator closed.
+    if inherited is not None and inherited.closing:
         return Code.CONDITION, []
     unneeded_sessions: list[Session] = []
     if current_incarnation:
-        # The client has given up the row that an earlier JOIN took. Only the end of a session releases what
-        # a row holds, so the row passes to a session that exists just to be ended.
+        # The client has abandoned the state that an earlier JOIN attached in this slot. Holds are released
+        # only when a session ends. So transfer that state to a throwaway session, which the caller then ends.
         unneeded_sessions.append(
             Session(revision, registered.id, registered.count, registered.info.timeout_ms)
         )
@@ -64,8 +67,8 @@ def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, 
         sessions.transfer_dedup(slot, registered, unneeded_sessions[0], 0)
     namesake = moved.clients.get((registered.number, registered.id))
     if namesake is not None and namesake is not inherited:
-        # Hide this row from the client. Otherwise, once the registration has ended, its late commands would
-        # be attributed to this row.
+        # Hide this deduplication table from the client. Otherwise, once the registration has ended, its late
+        # commands would be attributed to this table.
         sessions.transfer_dedup(slot, namesake, namesake, 0)
     if inherited is None:  # The client begins a new incarnation.
         sessions.create_dedup(registered, slot, revision, incarnation)

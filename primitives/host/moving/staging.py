@@ -1,8 +1,8 @@
-"""The form in which rows travel between groups, and the rows that a target group has staged.
+"""Encodes the rows that a slot move sends between groups, and buffers them in the target group.
 
-The body of a STAGE record is a series of changes, each of which sets a row, removes one or removes a range.
-Chunk 0 begins with the slots and their new epochs. Staged rows are written under their final keys, since
-nothing else uses those until the group owns the slots. So ACTIVATE copies no rows.
+The body of a STAGE record is a series of changes, each of which sets a row, removes a row or removes a range
+of rows. Chunk 0 begins with the slots and their new epochs. Staged rows are written under their final keys,
+since nothing else uses these keys until the group owns the slots. So ACTIVATE copies no rows.
 """
 
 from __future__ import annotations
@@ -124,9 +124,9 @@ it, because primitives' ids begin with a slot, and revisions have only 63 bits."
 
 
 def are_within(changes: list[Change], slots: Container[int], sessions_prefix: bytes) -> bool:
-    """Returns whether the row changes that a slot move has sent touch only keys that the move may write: keys
-    of the moving ``slots``, or keys with the prefix ``sessions_prefix``, under which the arriving sessions
-    are kept."""
+    """Returns whether the ``changes`` of a slot move touch only permitted keys. A key is permitted if it
+    belongs to one of the moving ``slots``, or starts with ``sessions_prefix``, under which the arriving
+    sessions are kept."""
     for kind, key, value in changes:
         for touched_key in (key, value) if kind == DROP else (key,):
             if len(touched_key) < 2 or (

@@ -1,4 +1,4 @@
-"""Reads the names and the earliest timers of slots that arrive in a group or leave it."""
+"""Reads the primitive names and the earliest timer of each slot that arrives in a group or leaves it."""
 
 from __future__ import annotations
 

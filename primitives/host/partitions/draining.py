@@ -1,17 +1,19 @@
 """Postpones the deletion of a partition until its holders have released their grants.
 
-A holder relies on the time that its lease has promised. So a deletion only marks a partition in which
-something is held: it *drains*. Its state machine grants nothing more, and accepts releases as before. The log
-entry that ends the last hold deletes the partition.
+A holder relies on the time that its lease has promised. So if something is held in a partition, a deletion
+only marks the partition as *draining*. The partition's state machine grants nothing more, and accepts
+releases as before. The log entry that ends the last hold deletes the partition.
 
-A client that holds something for a while sends ATTEND, whose reply is deferred until the deletion begins. It
-sends LET_GO when its program has released the grants, or their promised time is over. Older clients send
-neither, and keep their grants until they release them, or delete the primitive themselves.
+A client that holds something for a while sends ATTEND, whose reply is deferred until the deletion begins. The
+client sends LET_GO when its program has released the grants, or when the time that the lease promised is
+over. Older clients send neither, and keep their grants until they release them, or delete the primitive
+themselves.
 
-The caller of a deletion waits if the primitive has contents. The partitions of a map do not know that caller,
-and an older client would wait for itself forever. So such a deletion waits for an older client at most
-``TIMEOUTS_WAITED`` of its session timeouts. It waits for any other holder until that holder releases its
-grants.
+If the primitive has contents, as a map does, the caller of a deletion waits until the deletion is done. The
+partitions of a map do not know who that caller is. So an older client that holds a grant and deletes the map
+would wait for itself forever. To prevent that, such a deletion waits for an older client at most
+``TIMEOUTS_WAITED`` times that client's session timeout. It waits for any other holder until that holder
+releases its grants.
 """
 
 from __future__ import annotations
@@ -47,8 +49,8 @@ _STEP_EVICT: Final = 1
 
 
 class PartitionDrainer:
-    """Postpones the deletion of a group's partitions until sessions have released their grants in them, such
-    as locks."""
+    """Postpones the deletion of a partition until all sessions have released their grants in it, such as
+    locks."""
 
     __slots__ = ("_deleting", "_execution", "_instances", "_reservations", "_sessions", "_tables")
 
@@ -107,9 +109,10 @@ class PartitionDrainer:
     def on_timer(self, payload: bytes) -> None:
         """Handles the timer of a partition whose deletion waits for sessions to release their grants.
 
-        First it notifies these sessions of the deletion, one batch each time. Then, if the primitive stores
-        data besides grants, as a map does, it checks regularly for clients of older releases, which cannot be
-        notified. Their grants are released by force after a timeout.
+        The timer first notifies these sessions of the deletion, one batch each time it fires. A second phase
+        follows if the primitive stores data besides grants, as a map does. In that phase, the timer checks
+        regularly for clients of older releases, which cannot be notified. Their grants are released by force
+        after a timeout.
         """
         _, step, target = TARGET_TIMER.unpack_from(payload)
         key = target_of(target)
@@ -126,11 +129,11 @@ class PartitionDrainer:
             self._arm(after_ms, TARGET_TIMER.pack(HostTimer.DRAIN, _STEP_EVICT, target))
 
     def _evict(self, instance: Instance) -> bool:
-        """Releases by force a batch of the grants of the first session that blocks a partition's deletion.
-        Returns whether it did.
+        """Finds the first session that blocks a partition's deletion, and forcibly releases a batch of its
+        grants. Returns whether any release was made.
 
-        This happens only if the client runs a version of Quorate that is too old to give up its grants on
-        request, and the deletion has waited for ``TIMEOUTS_WAITED`` times the session's timeout.
+        Two conditions must hold. The client's version of Quorate must be too old to give up grants on
+        request. And the deletion must have waited for ``TIMEOUTS_WAITED`` times the session's timeout.
         """
         number = self._find_holder(instance)
         session = None if number is None else self._sessions.find_in_slot(instance.key[0], number)
@@ -153,8 +156,8 @@ class PartitionDrainer:
         return instance.machine.find_blocking_holder(context)
 
     def _drain_start_ms(self, instance: Instance) -> int:
-        """Returns the log time since which the partition's deletion has waited for grants to be released, or
-        -1 if no deletion waits."""
+        """Returns the log time at which the partition's deletion began to wait for grants to be released.
+        Returns -1 if no deletion waits."""
         mark = self._execution.context.mark_of(instance)
         return -1 if mark is None or mark[0] != Mark.DRAINING else int(U64.unpack_from(mark, 1)[0])
 

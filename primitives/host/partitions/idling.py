@@ -1,12 +1,13 @@
 """Removes unused locks, read-write locks and elections. Programs often create one for each order or job, so
 they would otherwise pile up.
 
-A timer marks each of them ``LOOK_MS`` after its creation. The next use removes the mark, and arms that timer
-again. So a busy lock costs two timers in that time, and nothing for each grant. If the primitive is idle when
-it is marked, another timer removes it ``Machine.IDLE_MS`` later, unless a use disarms that timer before.
+A timer checks each such primitive ``IDLE_CHECK_INTERVAL_MS`` after its creation, and marks it as held or
+idle. The next use removes the mark, and arms that timer again. So a busy lock costs two timers per interval,
+and a single grant costs nothing extra. If the primitive is idle when it is marked, another timer removes it
+``Machine.IDLE_MS`` later, unless the primitive is used first.
 
-The next write creates the name again. Tokens are revisions, so they still grow. Watches are not replicated:
-a node that serves one reports the watch as a use (see ``shards/engine/watches/node_watches.py``).
+The next write creates the name again. Tokens are revisions, so they still grow. Watches are not replicated,
+so a node that serves a watch reports the watch as a use (see ``shards/engine/watches/node_watches.py``).
 """
 
 from __future__ import annotations
@@ -93,9 +94,9 @@ class IdleRemover:
             context.timers.arm(context.log_time_ms, HOST_TARGET, drop_payload(instance.target))
 
     def begin_survey(self) -> None:
-        """Starts a scan of the group's existing primitives, to give each lock and election the timer that
-        checks whether it is unused and can be removed. This runs once, when an upgrade reaches the feature
-        level that introduced these timers."""
+        """Starts a scan of the group's existing primitives. The scan gives each lock and election an idle
+        timer, which removes the primitive once it is unused. This runs once, when an upgrade reaches the
+        feature level that introduced these timers."""
         context = self._execution.context
         self._tables.begin()
         if next(context.group_names().scan(), None) is not None:

@@ -17,7 +17,7 @@ from quorate.primitives.wire.records import Type
 _INSTANCE_BYTES: Final = 460
 """The approximate bytes of memory of an instance with its key, without its tables and its configuration."""
 _SLOT_ENTRY_BYTES: Final = 60
-"""The approximate memory of one key in the cache of the host's per-slot tables."""
+"""The approximate memory, in bytes, of one key in the cache of per-slot bookkeeping tables."""
 
 
 class Instance:
@@ -68,19 +68,19 @@ class Instance:
 
     @property
     def digest(self) -> bytes | None:
-        """The row with the digest by which replicas of a user's state machine are compared (see
-        ``comparing.py``), or None if there is no such row."""
+        """The partition's digest row, or None if there is none. The digest is used to compare the replicas of
+        a user-written state machine; see ``comparing.py``."""
         return None if self._digests is None else self._digests.get(self.target)
 
     def set_digest(self, row: bytes) -> None:
-        """Stores the row with the running hash by which the replicas of a user's state machine are checked
-        for divergence. Does nothing for built-in types."""
+        """Stores the partition's digest row. It holds a running hash, which is used to detect divergence
+        between the replicas of a user-written state machine. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.put(self.target, row)
 
     def drop_digest(self) -> None:
-        """Removes the row with the running hash by which the replicas of a user's state machine are checked
-        for divergence. Does nothing for built-in types."""
+        """Removes the partition's digest row. It holds a running hash, which is used to detect divergence
+        between the replicas of a user-written state machine. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.delete(self.target)
 

@@ -5,8 +5,8 @@ counts once it is read, even if the job then skips it. A job stops after the row
 continues in a later round. All groups of a node share the budget of one kind of job, so adding groups does
 not make a round longer. Different kinds share nothing, so none starves another.
 
-- Measuring a copy, exporting moving slots, and applying the entries of jobs each have a :class:`WorkBudget`
-  in the engine's ``NodeContext``.
+- Three kinds of job each have a :class:`WorkBudget` in the engine's ``NodeContext``: measuring a copy,
+  exporting moving slots, and applying the log entries of jobs.
 - Snapshots, backups, hashes and the counts for quotas read with one cursor. They take one slice in a round,
   which is no larger than that budget.
 - Deletions and expiry run as timers, and every replica must stop them at the same row. So a FIRE record has a
@@ -41,7 +41,7 @@ class WorkBudget:
         self._size_max: Final = size_max
         self.seeks = self.rows = self.size = 0
         self.is_limited = True
-        """If false, the budget only counts, and is never spent."""
+        """If false, the budget only counts the work, and ``is_spent`` never becomes true."""
 
     @property
     def is_spent(self) -> bool:

@@ -1,8 +1,9 @@
 """Keys of a group's rows.
 
 A row's key is ``slot u16 | primitive id 10 | partition u16 | table u8 | key``. The store adds the group and
-the epoch of its state before it. The host's own rows have the reserved id :data:`HOST_ID`. Those that belong
-to a slot are under that slot, so that a move of the slot includes them; the others are under ``GROUP_SLOT``.
+the epoch of its state before it. Bookkeeping rows, which belong to no primitive, have the reserved id
+:data:`HOST_ID`. If such a row concerns one slot, it is stored under that slot, so that a move of the slot
+includes it. The other bookkeeping rows are under ``GROUP_SLOT``.
 """
 
 from __future__ import annotations
@@ -24,8 +25,7 @@ PREFIX: Final = struct.Struct(">HHQHB")
 
 
 HOST_TARGET: Final = TARGET.pack(GROUP_SLOT, HOST_ID[0], HOST_ID[1], 0)
-"""The address that housekeeping timers have in place of a partition's, since they belong to no state
-machine."""
+"""The placeholder partition address of housekeeping timers, which belong to no state machine."""
 GROUP_NAMES: Final = 3
 """The number of the table that lists the primitives' names from all of a group's slots. It belongs to the
 catalog under ``GROUP_SLOT``."""
@@ -52,12 +52,13 @@ class HostTimer:
 
 
 class Mark:
-    """The removal statuses that a partition can have: its deletion waits for grants to be released, or a
-    check for unused primitives has found it held, or free. The status is stored as the first byte of a row in
-    ``HostTable.MARK``, so never renumber these values."""
+    """The removal statuses of a partition. DRAINING means that its deletion waits for grants to be released.
+    HELD and IDLE are the results of the last check for unused primitives. The status is stored as the first
+    byte of a row in ``HostTable.MARK``, so never renumber these values."""
 
     DRAINING: Final = 0
-    """The partition's deletion waits for its holders. The log time at which it began follows."""
+    """The partition's deletion waits for its holders. The log time at which the wait began follows this
+    byte."""
     HELD: Final = 1
     """The last idle check found the primitive held, and it has not been used since."""
     IDLE: Final = 2
@@ -70,8 +71,8 @@ ATTENDED: Final = 0x8000
 the partition's deletion and not for a grant."""
 
 TARGET_TIMER: Final = struct.Struct(">BB14s")
-"""The payload of a host's timer for one partition: the ``HostTimer`` kind, the phase of the work (from 0) and
-the partition's ``TARGET``. A cursor may follow."""
+"""The payload of a housekeeping timer for one partition: the ``HostTimer`` kind, the phase of the work (from
+0) and the partition's ``TARGET``. A cursor may follow."""
 DELETION: Final = struct.Struct(">BHQH")
 """The payload of the timer that reminds the leader of an unfinished deletion: the ``HostTimer`` kind, the
 primitive's id (slot and revision) and its number of partitions."""
@@ -90,9 +91,9 @@ def drop_payload(target: bytes) -> bytes:
 
 
 def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
-    """Returns the payload of the timer that reminds the leader to continue deleting a primitive's partitions,
-    which may be in other groups. ``slot`` and ``revision`` are the primitive's id, and ``partitions`` is its
-    number of partitions."""
+    """Returns the payload of a deletion's reminder timer. The timer reminds the leader to continue deleting a
+    primitive's partitions, which may be in other groups. ``slot`` and ``revision`` are the primitive's id,
+    and ``partitions`` is its number of partitions."""
     return DELETION.pack(HostTimer.DELETION, slot, revision, partitions)
 
 
@@ -104,63 +105,68 @@ class HostTable:
     """
 
     META: Final = 0
-    """One row: revision, log time, number of timers made, and a version that rises when the group gains or
-    loses slots."""
+    """A single row with the revision, the log time, the number of timers created, and a version that rises
+    when the group gains or loses slots."""
     OWNED: Final = 1
-    """By slot: its epoch, if the group owns it or owned it before; see ``slots.py``."""
+    """Maps each slot that the group owns, or has owned, to its epoch; see ``slots.py``."""
     SESSION: Final = 2
-    """By session number: the session."""
+    """Maps a session number to the session's state."""
     ENDED_COUNT: Final = 3
-    """By session id: the registration count of a recently ended session, so that a late REGISTER cannot
-    revive it."""
+    """Maps the id of a recently ended session to its registration count, so that a late REGISTER cannot
+    revive the session."""
     TIMER: Final = 4
-    """By deadline and order of creation: the timer. Also under slots that came from another group."""
+    """The group's timers, ordered by deadline and then by creation. A slot that came from another group has a
+    timer table of its own."""
     INSTANCE: Final = 5
-    """By primitive and partition: type and configuration."""
+    """Maps a primitive id and a partition number to the partition's type and configuration."""
     DEDUPLICATION: Final = 6
-    """By session number: the deduplication table, with the short answers."""
+    """Maps a session number to the session's deduplication table, which includes the short answers."""
     ANSWER: Final = 7
-    """By session number and sequence: a long answer, or a deferred command."""
+    """Maps a session number and a sequence number to a long answer, or to a command that waits for a deferred
+    reply."""
     HOLDING: Final = 8
-    """By session number, primitive and partition: how many things the session holds there, such as grants and
-    waiting calls."""
+    """Maps a session number, a primitive id and a partition number to a count of the session's holds in that
+    partition, such as grants and waiting calls."""
     DELETED: Final = 9
-    """One row: the revision of the last deletion in the slot."""
+    """A single row with the revision of the last deletion in the slot."""
     HISTORY: Final = 10
-    """By primitive, partition and event id: an event. By primitive and partition alone: the totals of the
-    history."""
+    """Maps a primitive id, a partition number and an event id to a watch event. The row without an event id
+    holds the totals of the partition's history."""
     FROZEN: Final = 11
-    """By move: the slots that the group owns but does not serve."""
+    """Maps a move id to the slots that are frozen for that move. The group owns these slots, but does not
+    serve them."""
     MOVE: Final = 12
-    """By move id: the progress of a move of slots into this group."""
+    """Maps a move id to the progress of a slot move into this group."""
     STAGED: Final = 13
-    """By move id and session number in the source group: a session that will arrive with the moving slots."""
+    """The sessions that will arrive with moving slots. A key is the move id and the session's number in the
+    source group."""
     CLAIMED: Final = 14
-    """By slot: the id of the move that is copying the slot's rows into this group."""
+    """Maps a slot to the id of the move that is copying the slot's rows into this group."""
     DIGEST: Final = 15
-    """By partition (``TARGET``): the digest and checkpoint of a user's state machine; see
-    ``comparing.py``."""
+    """Maps a partition's address (``TARGET``) to the digest and checkpoint of its user-written state machine;
+    see ``comparing.py``."""
     MARK: Final = 16
-    """By partition (``TARGET``): a :class:`Mark` that says whether it is draining, held or idle. Used from
-    feature level 8 on."""
+    """Maps a partition's address (``TARGET``) to a :class:`Mark`, which says whether the partition is
+    draining, held or idle. Used from feature level 8 on."""
     UNSENT: Final = 17
-    """By session number and sequence: a mark for a call whose reply was never sent. Used from feature level
-    13 on."""
+    """Marks the calls whose reply was never sent. A key is the session number and the sequence number. Used
+    from feature level 13 on."""
     RESERVATION: Final = 18
-    """By attempt at a transaction across groups: its prepared steps. This table and the following ones exist
-    from feature level 14 on."""
+    """Maps each attempt of a cross-group transaction to its prepared steps. This table and all tables with
+    higher numbers exist from feature level 14 on."""
     DECISION: Final = 19
-    """By committed attempt at a transaction across groups: the other slots that take part in it."""
+    """Maps each committed attempt of a cross-group transaction to the other slots that take part in it."""
     PARKED: Final = 20
-    """By transaction attempt and timer handle: a due timer that is postponed until the attempt's reservation
-    ends."""
+    """Holds due timers that are postponed until a transaction's reservation ends. A key is the transaction
+    attempt and the timer's handle."""
     ATTEMPTS: Final = 21
-    """The slot's floor (the ticket revision that a transaction's COMMIT must exceed), and whether its timer
-    for transaction attempts is armed. Under ``GROUP_SLOT``: the slots with that timer, and the empty key if
-    any slot ever had one."""
+    """Holds a slot's state for cross-group transactions: its floor, and whether its timer for transaction
+    attempts is armed. The floor is the revision that the ticket of a transaction's COMMIT must exceed. Under
+    ``GROUP_SLOT``, the table lists the slots whose timer is armed. It also has the empty key there, if any
+    slot has ever armed that timer."""
     PAUSE: Final = 22
-    """By token: the timer that ends a pause, during which a backup stops the group from committing
-    transactions across groups."""
+    """Maps the token of a pause to the timer that ends the pause. A backup uses a pause to stop the group
+    from committing cross-group transactions."""
 
 
 def timer_slot(row: bytes) -> int:
@@ -198,6 +204,7 @@ def host_prefix(slot: int, table: int) -> bytes:
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
-    """Returns the lowest key after all that start with ``prefix``, or None if there is none."""
+    """Returns the lowest key that sorts after all keys with this ``prefix``. Returns None if there is no such
+    key."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else None
