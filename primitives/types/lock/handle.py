@@ -1,5 +1,5 @@
-"""The client API of locks. ``handles/holding.py`` explains why a holder learns that it has lost a lock before
-another client can acquire it."""
+"""The client API of locks. ``handles/holding.py`` explains why the holder of a lost lock learns of the loss
+before another client can acquire the lock."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ from quorate.primitives.wire.records import U64, Answer
 
 
 class _ReentrantHold:
-    """Tracks the grants of one caller that holds a reentrant lock. Releasing the last grant releases the
-    lock."""
+    """Tracks the grants of a reentrant lock that one task or thread holds. Each acquisition adds a grant.
+    Releasing the last grant releases the lock."""
 
     __slots__ = ("_client_holds", "_grants", "_grants_created", "_key", "lease", "token")
 
@@ -49,8 +49,8 @@ class _ReentrantHold:
         self._client_holds: Final = client_holds
         self._key: Final = key
         self._grants: Final[set[int]] = set()
-        """The numbers of the unreleased grants. A grant that the caller discards without releasing it stays
-        in this set."""
+        """The numbers of the unreleased grants. If the caller discards a grant without releasing it, its
+        number stays in this set."""
         self._grants_created = 0
         self.token: Final = token
         self.lease: Final = lease
@@ -72,7 +72,8 @@ class _ReentrantHold:
 _REENTRANT_REASON: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
 _MULTIPLE_LOCKS_REASON: Final = "it concerns several locks: give a step for each"
 _HoldKey = tuple[str, str, object]
-"""Namespace and name of a lock, and a weak reference to the caller that holds it."""
+"""Identifies a reentrant hold: the lock's namespace, the lock's name, and a weak reference to the task or
+thread that holds the lock."""
 _REENTRANT_HOLDS: Final[weakref.WeakKeyDictionary[ClientPort, dict[_HoldKey, _ReentrantHold]]] = (
     weakref.WeakKeyDictionary()
 )
@@ -80,7 +81,8 @@ _REENTRANT_HOLDS: Final[weakref.WeakKeyDictionary[ClientPort, dict[_HoldKey, _Re
 
 
 class Grant(Fence):
-    """A lock that this client holds until it releases it or loses its lease.
+    """A lock that this client holds. The client holds the lock until it releases this grant or loses its
+    lease.
 
     ``async with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
     once.
@@ -126,26 +128,29 @@ class Lock(Handle, Acquirer[Grant]):
 
     ``async with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
     cluster for its session timeout, it loses its lease: the block is cancelled and SessionLost raised, unless
-    the block raised another error. Leaving the block releases the lock. In a cancelled block that may take up
-    to a second.
+    the block raised another error. Leaving the block releases the lock. If the block was cancelled, the
+    release may take up to a second.
 
-    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send it along, and have
-    the resource reject lower tokens. For co-located data, write in a transaction with the grant's ``check``.
+    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send the token with each
+    request, and make the resource reject tokens below the highest that it has seen. For co-located data,
+    write in a transaction with the grant's ``check``.
 
-    Many tasks may use one handle, and exclude each other. A task that acquires the lock twice waits for
-    itself, unless both handles are ``reentrant``: then it gets the lock again at once, with the same token,
-    and the lock is free when each of its grants is released.
+    Many tasks may share one handle, and the lock still admits only one of them at a time. A task that
+    acquires the lock twice waits for itself, unless both calls use ``reentrant`` handles. In that case the
+    task gets the lock again at once, with the same token. The lock becomes free when the task has released
+    all its grants.
 
     ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
-    the lock stays closed for this many seconds. A partitioned client has that time to notice.
+    the lock stays closed for this many seconds. That gives a partitioned client time to notice that it has
+    lost the lock.
 
     The cluster removes a lock 30 to 60 seconds after its last use. Handles keep working and tokens keep
     growing; only listings, ``exists`` and positions show the removal.
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
-    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` does not belong to
-    that caller, unless Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its
-    thread returns to a
+    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` belongs to the new
+    task instead. The exception is Python 3.11, where such a call belongs to a caller that waits for it with
+    ``wait_for``. Do not keep a reentrant lock while its thread returns to a
     pool: the pool's next job would hold the lock, too.
 
     <!-- runnable -->
@@ -224,8 +229,8 @@ class Lock(Handle, Acquirer[Grant]):
 
     @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:
-        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-        ends."""
+        """Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+        counted until its session ends."""
         answer = await self._port.query(self._ref, QueryOp.WAITING, [], read=read or self._read)
         return 0 if answer is None else int(U64.unpack(answer.result)[0])
 
@@ -284,14 +289,15 @@ class _CombinedGuard:
 
 
 class HeldLocks(Held):
-    """Several locks that this client holds until it releases them together, or loses the lease of one.
+    """Several locks that this client holds together. The client holds them until it releases them all, or
+    loses the lease of any of them.
 
     ``async with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
     one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
-    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
-    which a resource that has seen ``token`` would reject.
+    protects. ``token`` is only the highest of them. Do not send ``token`` to a resource: the next holder of
+    that resource's lock may get a lower token, and the resource would reject it.
     """
 
     WHAT = "one of the locks"
@@ -338,11 +344,11 @@ class Locks(Acquirer[HeldLocks]):
     loses the lease of one, the block is cancelled and SessionLost raised, unless the block raised another
     error. Leaving the block releases all.
 
-    Every client acquires them in the order of their names, whatever the order in the call, so callers never
-    wait for each other in a circle. While a call waits for one lock, it holds those before it. Programs that
-    hold one of them and then acquire another by itself must keep to that order, too.
+    Every client acquires the locks in the order of their names, whatever the order in the call, so callers
+    never wait for each other in a circle. While a call waits for one lock, it holds the locks whose names
+    sort earlier. A program that acquires several of these locks in separate calls must use the same order.
 
-    They are the same locks as those of ``client.lock``.
+    A name refers to the same lock here as in ``client.lock``.
 
     <!-- runnable -->
     ```python
@@ -385,8 +391,8 @@ class Locks(Acquirer[HeldLocks]):
             raise
 
     async def _acquire_next(self, grants: list[Grant], lock: Lock, *, wait: bool) -> bool:
-        """Acquires one more lock. Returns False if ``wait`` is False and it is not free. Raises SessionLost
-        if one of ``grants`` is lost meanwhile."""
+        """Acquires ``lock`` and appends its grant to ``grants``. Returns False if ``wait`` is False and the
+        lock is not free. Raises SessionLost if any of the earlier ``grants`` is lost meanwhile."""
         new_grant = None
         with (
             anyio.CancelScope() as scope,

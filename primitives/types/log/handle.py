@@ -50,7 +50,8 @@ from quorate.primitives.wire.together import format_name
 SAVE_EVERY: Final = 100
 """A busy consumer saves its position after this many entries."""
 HELD_BACK_MAX: Final = 1000
-"""A consumer warns when it is this far ahead of an unfinished entry."""
+"""A consumer logs a warning when it has read this many entries beyond an entry that is still being
+processed."""
 
 
 class EntriesMissed(QuorateError):
@@ -115,8 +116,8 @@ class _PagedReader(AsyncIterator[LogEntry]):
     def __init__(
         self, log: Log, source: QuerySource, start: int, *, may_skip: bool, follows: bool = False
     ) -> None:
-        """With ``follows``, the reader detects that the cluster was restored from a backup. A restored log
-        has fewer entries, so new entries reuse the indexes of the lost ones."""
+        """If ``follows`` is true, the reader detects a restore of the cluster from a backup. That matters
+        because a restored log has fewer entries, so new entries reuse the indexes of the lost entries."""
         self._follows: Final = follows
         self._cluster = b""
         self._log: Final = log
@@ -167,8 +168,8 @@ class _PagedReader(AsyncIterator[LogEntry]):
         return True
 
     async def save(self, consumer: bytes, index: int) -> None:
-        """Saves a consumer's position in the log instance that the entries came from, never in a re-created
-        log of the same name."""
+        """Saves a consumer's position in the log that this reader has read from. If that log was deleted, the
+        position is never saved in a new log of the same name."""
         await self._await_checking_cluster(
             self._log._port.command(self._source.ref, Op.SAVE, [consumer, index, False])
         )
@@ -199,7 +200,8 @@ class _PagedReader(AsyncIterator[LogEntry]):
 
     async def wait(self) -> None:
         """Waits until the log may have a new entry."""
-        # The watch has missed entries. Return, so that the caller reads them as a page.
+        # Compacted and WatchOverflow mean that the watch missed entries. Return then, so that the caller
+        # reads them with a query.
         with suppress(Compacted, WatchOverflow):
             async with self._log._port.watch(self._log._ref) as events:
                 exists = (
@@ -208,7 +210,8 @@ class _PagedReader(AsyncIterator[LogEntry]):
                 if self._rows:
                     return
                 event: StreamEvent | None = await events.next()
-                # The query binds the source to the new log, or raises if an earlier log was deleted.
+                # The log did not exist above. This query binds the source to the newly created log, or raises
+                # if the source is bound to a deleted log.
                 if not exists:
                     await self._await_checking_cluster(self._source.query(QueryOp.INFO, []))
                 expected_index = self.next
@@ -223,8 +226,8 @@ class _TailIterator(AsyncIterator[LogEntry]):
     """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
     share it: each entry goes to only one task.
 
-    For a ``consumer``, the start is its saved position. A task or thread that asks for the next entry is done
-    with its last one.
+    If ``consumer`` is given, the iterator starts at that consumer's saved position. An entry counts as done
+    when the task or thread that received it asks for the next entry.
     """
 
     __slots__ = (
@@ -301,7 +304,8 @@ class _TailIterator(AsyncIterator[LogEntry]):
             start = self._saved_index = (
                 max(start or 0, info.first) if saved_index is None else min(saved_index, info.next)
             )
-            # A saved position can be past the end if its writer had not yet noticed a restore.
+            # A saved position can be past the end of the log, if a client saved it before noticing that the
+            # cluster was restored.
             if start != saved_index:
                 try:
                     await log._port.command(source.ref, Op.SAVE, [consumer, start, saved_index is not None])
@@ -317,7 +321,8 @@ class _TailIterator(AsyncIterator[LogEntry]):
         if self.in_work is not None:
             self.in_work.clear()  # The unfinished entries belong to a previous log or cluster.
         pages = _PagedReader(log, source, start, may_skip=consumer is None, follows=True)
-        # The log exists, so ``start`` was read from it: record which cluster that was.
+        # The log exists, so ``start`` is an index in it. Record the current cluster ID, in order to detect a
+        # later restore.
         if source.ref.only is not None:
             await pages.check_cluster()
         return pages
@@ -329,13 +334,15 @@ class _TailIterator(AsyncIterator[LogEntry]):
         index = self._first_unfinished(pages.next)
         if index - self._saved_index >= min_advance:
             with suppress(SessionLost):  # The position may not have been saved, but the next save covers it.
-                # Keep reading: the program must read the log before it can trim it.
+                # Continue even if there is no space for the position: the program can only free space by
+                # reading the log and then trimming it.
                 with suppress(DiskFull, QuotaExceeded):
                     await pages.save(self._consumer, index)
                 self._saved_index = index
 
     def _first_unfinished(self, index: int) -> int:
-        """Returns the index of the first entry that a task or thread works on, or else ``index``."""
+        """Returns the lowest index among the entries that tasks or threads are still processing, or ``index``
+        if there are none."""
         first, in_work = index, self.in_work or {}
         # Iterate over a copy, because other threads change the dict.
         for caller, entry in in_work.copy().items():
@@ -386,16 +393,16 @@ class Log(PinnedHandle[V]):
     """An append-only sequence of entries, which all clients can read any number of times.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads the existing entries, and
-    :meth:`tail` also follows new entries. :meth:`consume` does so for a named consumer, whose position the
-    cluster
-    remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
+    :meth:`tail` also follows new entries. :meth:`consume` follows the log as a named consumer, whose position
+    the cluster remembers. After a restart of the program, or of the whole cluster, the consumer resumes where
+    it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
-    :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
-    raises :class:`EntriesMissed`, which says how many, and can then continue.
+    :meth:`trim` removes the oldest entries. Neither waits for slow consumers. A consumer that has missed
+    entries raises :class:`EntriesMissed` with the number of missed entries. The consumer can then continue.
 
-    Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets the consistency level of a read; the default is the handle's.
+    A log accepts the same values as a map. Every call waits for the cluster and raises ``QuorateError`` if
+    that fails. ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -432,8 +439,8 @@ class Log(PinnedHandle[V]):
         return _decode_index((await self._port.command(self._ref, Op.APPEND, [len(encoded)], encoded)).result)
 
     async def append_many(self, values: Iterable[V]) -> list[int]:
-        """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-        and 1 MiB, either all of them, consecutively, or none."""
+        """Appends the entries in order and returns their indexes. The entries are sent in commands of up to
+        200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes."""
         encoded = await encode_all(
             self._port, self._codec.encode, check_collection(values, "append_many", "values")
         )
@@ -455,21 +462,22 @@ class Log(PinnedHandle[V]):
         return LogEntry(index, *_decode_row(self._codec, *rows[0]))
 
     def read(self, from_: int = 0, *, read: ReadLevel | None = None) -> AsyncIterator[LogEntry[V]]:
-        """Iterates over the entries from the index ``from_`` to the end, with ``async for``. Begins with the
-        first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
-        meanwhile, and Deleted if the log is deleted and written again."""
+        """Iterates over the entries from the index ``from_`` to the end, with ``async for``. If the entry at
+        ``from_`` was removed, iteration begins with the oldest remaining entry. Raises EntriesMissed if
+        unread entries are removed during the iteration, and Deleted if the log is deleted and written
+        again."""
         source = QuerySource(self._port, self._ref, read or self._read)
         return _PagedReader(self, source, _check_index(from_), may_skip=True)
 
     def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
         """Iterates over the entries like :meth:`read`, and then waits for new entries as they are appended.
-        Raises EntriesMissed if it reads too slowly, Compacted if the cluster is restored from a backup, and
-        Deleted if the log is deleted, at the latest when it is written again. In Python, iterating after
-        Deleted reads the new log from its start.
+        Raises EntriesMissed if entries are removed before they are read, and Compacted if the cluster is
+        restored from a backup. Raises Deleted if the log is deleted; that error may come only when the log is
+        written again. In Python, iterating after Deleted reads the new log from its start.
 
         If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
-        later than this call. To miss none from a certain moment on, pass ``(await log.info()).next`` of that
-        moment.
+        later than this call. To get every entry from a certain moment on, read ``(await log.info()).next`` at
+        that moment, and pass it as ``from_``.
         """
         return _TailIterator(self, None if from_ is None else _check_index(from_))
 
@@ -477,13 +485,13 @@ class Log(PinnedHandle[V]):
         """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
         at ``from_``.
 
-        Asking for the next entry means that the last one is done. The position is saved whenever the consumer
-        has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
-        :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
-        two of them both get every entry.
+        Asking for the next entry marks the previous entry as done. The position is saved whenever the
+        consumer has read everything, and after every 100 entries. So a restarted consumer may get up to 100
+        entries again; :meth:`save` saves an exact position. Run only one consumer with a given name at a
+        time, for example under a lock. Two consumers with the same name both get every entry.
 
-        In Python, tasks or threads may share the iterator, and the saved position stays before each entry
-        until the task or thread that got it asks for the next.
+        In Python, tasks or threads may share the iterator. The saved position does not move past an entry
+        until the task or thread that received the entry asks for another.
 
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
@@ -492,9 +500,9 @@ class Log(PinnedHandle[V]):
 
     @single_request(WRITE)
     async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
-        """Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-        unless ``back`` is true: then the consumer gets entries again. Stop the consumer first, or it
-        overwrites this position."""
+        """Saves a consumer's position: the index of the next entry that it wants. An index below the saved
+        position is ignored, unless ``back`` is true. With ``back``, the consumer gets entries again. Stop the
+        consumer first, or it overwrites this position."""
         await self._port.command(
             self._ref, Op.SAVE, [_encode_consumer_name(consumer), _check_index(next), back]
         )
@@ -536,10 +544,10 @@ class Log(PinnedHandle[V]):
     async def retain(
         self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None
     ) -> None:
-        """Sets the log's retention limits: a number of entries, the size of their values in
-        bytes, and their age in seconds. None means no limit. The first entries are removed when one of these
-        is exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-        last entry."""
+        """Sets the log's retention limits: the number of entries, the total size of their values in bytes,
+        and their age in seconds. None means no limit. The oldest entries are removed when any limit is
+        exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the newest
+        entry."""
         limits = [0 if limit is None else _check_limit(limit) for limit in (entries, size)]
         age_ms = 0 if age is None else _check_limit(to_ms(age, "age"))
         await self._port.command(self._ref, Op.RETAIN, [*limits, age_ms])
@@ -562,9 +570,9 @@ class Log(PinnedHandle[V]):
         progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
-        """Watches the changes from now on: ``async with log.watch() as events``. An entry that is appended is
-        ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are removed.
-        The options are those of :meth:`Map.watch`."""
+        """Watches the changes from now on: ``async with log.watch() as events``. Each appended entry is a
+        ``put`` event, whose key is the entry's index. A ``trimmed`` event means that the entries before the
+        event's key are removed. The options are those of :meth:`Map.watch`."""
         return self._watch(position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes)
 
 

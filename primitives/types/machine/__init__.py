@@ -5,7 +5,8 @@
 - ``tables.py``, ``values.py``: the state tables, and the values that they store
 - ``machine.py``: the operations. ``calls.py`` calls a method, and ``failures.py`` keeps failed timers.
 - ``versions.py``: the rules of ``version=``. ``unversioned/`` converts the rows of classes without it.
-- ``constants.py``, ``project.py``: undo a call's changes to constants that its rows share
+- ``constants.py``, ``project.py``: undo a call's changes to module constants, such as a list that the call
+  also stored in a row
 - ``loading.py``: imports a node's classes
 - ``legacy/``: code that only feature levels below 16 need
 

@@ -1,7 +1,7 @@
-"""Stores the timers and hooks of a user's state machine that have failed, until they are retried or dropped.
+"""Stores the failed timer and hook calls of a user's state machine, until they are retried or dropped.
 
-The rows are in the part of table 0 that exports leave out. They have no error text, since that may differ
-between replicas. Writing them does not count against a call's limit of rows.
+The rows are in the part of table 0 that exports leave out. The rows contain no error text, since the text may
+differ between replicas. Writing them does not count against a call's limit of rows.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ from quorate.primitives.wire.records import U64
 
 @dataclass(frozen=True, slots=True)
 class FailedCall:
-    """A timer or a call of ``session_ended`` that has failed, and changed nothing."""
+    """A timer or a ``session_ended`` call that has failed. The failed call changed nothing."""
 
     id: int
     """The call's id within its state machine. Pass it to ``retry`` or ``drop``."""
@@ -56,10 +56,10 @@ def check_id(id: object) -> int:
 class Machine(WatchedHandle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
-    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` selects version 2. The
+    ``kind`` is the class or its name. A plain name means version 1; ``"Seats:2"`` selects version 2. The
     nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
-    With a class of a higher version than the machine's, the first command upgrades it, once all nodes know
-    that version. Without ``kind`` you use the machine as it is.
+    If ``kind`` has a higher version than the machine, the first command upgrades the machine, provided that
+    all nodes have loaded that version. Without ``kind``, calls use the machine's current class and version.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
@@ -118,8 +118,9 @@ class Machine(WatchedHandle):
         self, query: str, *arguments: Value, read: ReadLevel | None = None, auto_upgrade: bool = False
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``.
-        With ``auto_upgrade``, it upgrades the machine instead, which needs the right to write."""
+        UpgradeNeeded if the machine runs an older version than ``kind``, and ``kind`` is declared with
+        ``version=``. With ``auto_upgrade``, the call upgrades the machine instead of raising, which needs the
+        right to write."""
         args: list[Any] = [self._class, self._version, query]
         body = encode_arguments(arguments)
         try:
@@ -133,8 +134,8 @@ class Machine(WatchedHandle):
         return None if answer is None or answer.code != Code.OK else read_value(answer.result)
 
     async def upgrade(self) -> int:
-        """Converts the machine to the version of ``kind``, as its next command would. Returns the version
-        that it runs now, which may be a later one. Needs feature level 15."""
+        """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the
+        version that the machine runs now, which may be later than ``kind``. Needs feature level 15."""
         if not self._class:
             raise ValueError("an upgrade needs the new version: open the state machine with kind")
         answer = await self._port.command(self._ref, Op.UPGRADE, [self._class, self._version])
@@ -155,9 +156,9 @@ class Machine(WatchedHandle):
 
     @single_request(WRITE)
     async def retry(self, id: int) -> bool:
-        """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
-        no failed call has this id. If the call fails again, it stays in the list of failed calls, and this
-        method raises its error."""
+        """Upgrades the machine to the version of ``kind`` if necessary, and then runs a failed timer or hook
+        again. Returns False if no failed call has this id. If the call fails again, it stays in the list of
+        failed calls, and this method raises its error."""
         answer = await self._port.command(self._ref, Op.RETRY, [self._class, self._version, check_id(id)])
         return bool(read_value(answer.result))
 

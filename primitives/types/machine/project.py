@@ -1,7 +1,8 @@
 """Says which modules belong to the project of a user's state machine, and which to libraries.
 
-Seals hash the project's code, and calls restore its constants. Clusters store seals, so this rule must stay
-the same in every release.
+The distinction matters twice. A seal, the fingerprint of a class, hashes only the project's code. And after
+each call, only the project's constants are restored. Clusters store seals, so this rule must stay the same in
+every release.
 """
 
 from __future__ import annotations

@@ -1,11 +1,13 @@
-"""Keeps the stored fields that a row's class does not know, as after a rollback.
+"""Preserves the stored fields that a row's class does not declare. Such fields occur after a rollback to
+older code, for example.
 
-Such fields belong to the object that was read without them. They follow it through a call: to another place
-in its list, to another row, or to another table. A row that a command reads and then replaces keeps its
-unknown fields, as in SQL's ``UPDATE``, since that is the only way to change a frozen class.
+When a row is decoded, its unknown fields are attached to the decoded object. They stay with that object if
+the call moves it to another place in its list, to another row, or to another table. If a command reads a row
+and then replaces it, the row keeps its unknown fields, as in SQL's ``UPDATE``. That is needed because an
+instance of a frozen class can only be changed by replacing it.
 
-A class may use a field without declaring it, as when a validator converts an old form. So a field stays only
-if the row still reads as what the command has written.
+A class may use a field without declaring it, as when a validator converts an old format. So an unknown field
+is written back only if the row then still decodes to the value that the command wrote.
 """
 
 from __future__ import annotations
@@ -33,15 +35,15 @@ class UnknownFields:
         being reused."""
 
     def note(self, value: object, row: bytes) -> None:
-        """Remembers the fields that ``row`` contains but that are missing from ``value``, which was decoded
-        from it."""
+        """Records the unknown fields of ``value``, which was decoded from ``row``. These are the fields that
+        ``row`` has and ``value`` lacks."""
         for part, _, unknown in _walk(value, decode_value(row)):
             if unknown:
                 self._fields_by_id[id(part)] = part, unknown
 
     def encode(self, codec: Codec, value: object, replaced: object) -> bytes:
-        """Encodes ``value`` as a row, and adds back its unknown fields. A new object inherits those of
-        ``replaced``, the row's previous value."""
+        """Encodes ``value`` as a row, and adds back its unknown fields. ``replaced`` is the row's previous
+        value. If ``value`` is a new object, it inherits the unknown fields of ``replaced``."""
         row = codec.encode(value)
         if not self._fields_by_id:
             return row
@@ -78,8 +80,8 @@ def _decodes_to_same_value(codec: Codec, extended_row: bytes, row: bytes) -> boo
 
 
 def _walk(value: Any, stored: Any) -> Iterator[tuple[Any, Any, dict[Any, Any]]]:
-    """Yields each record and dict within ``value``, together with its stored form and the stored fields that
-    it does not have."""
+    """Yields a triple for each record and dict within ``value``: the object, its stored form, and the stored
+    fields that the object lacks."""
     if type(stored) not in _NESTED:
         return
     value_type: Any = type(value)
@@ -109,7 +111,7 @@ def _map_parts_by_key(value: Any, stored: dict[Any, Any] | list[Any]) -> Mapping
     if names is None:
         return None
     parts = {key: getattr(value, name, None) for key, name in names.items()}
-    if type(stored) is list:  # Only a struct with array_like has that form.
+    if type(stored) is list:  # Only a msgspec struct with ``array_like`` is stored as a list.
         return dict(enumerate(parts.values())) if hasattr(value_type, "__struct_config__") else None
     return parts | (getattr(value, "__pydantic_extra__", None) or {})
 

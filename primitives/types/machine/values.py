@@ -1,9 +1,9 @@
 """Converts the keys and values that a user's state machine stores or returns, from feature level 14 on.
 
-A result may be a tuple, an enum or a dataclass, since it only leaves the state machine. A stored value of
-such a type would come back as another type, and ``row is State.PAID`` would silently be false. So storing it
-is an error that says what to write. Below feature level 16 every replica computes these errors, so their
-texts cannot change.
+A result may be a tuple, an enum or a dataclass, since the state machine never reads a result back. A stored
+value of such a type would come back as another type, and ``row is State.PAID`` would silently be false. So
+storing such a value raises an error, whose message says how to convert the value. Below feature level 16
+every replica computes these errors, so their texts cannot change.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def encode_stored_key(key: object) -> bytes:
 
 
 def encode_stored_value(value: Any) -> bytes:
-    """Encodes a value that the state machine gets back: a row, or the arguments of a timer."""
+    """Encodes a value that the state machine later reads back: a row, or the arguments of a timer."""
     try:
         return encode_value(value)
     except TypeError:

@@ -1,8 +1,9 @@
 """An in-process cache of a map's entries or a group's members, kept up to date by a watch.
 
-Only the client's thread takes events and changes the entries. It applies whole writes with one update of the
-dict, in which removals are tombstones, so other threads never see half of a write. Readers take no lock,
-because a signal handler that interrupted a reader would then be unable to use the client.
+Only the client's thread takes events and changes the entries. It applies all changes of a write in one dict
+update, so other threads never see half of a write. In that update, a removed key gets a tombstone value.
+Readers take no lock, because a signal handler that interrupted a reader would then be unable to use the
+client.
 """
 
 from __future__ import annotations
@@ -51,7 +52,8 @@ class CachedMap(Mapping[Any, V]):
         self._size = 0
         """The number of entries, without tombstones."""
         self._partitions: dict[int, set[Any]] = {}
-        """The cached keys by partition, which are needed because a partition can be cleared on its own."""
+        """The cached keys of each partition. They are tracked because a partition can be cleared on its
+        own."""
         self._events: Watch | None = None
         """The watch with the changes that are still to be applied. None while the entries are being
         listed."""
@@ -62,7 +64,8 @@ class CachedMap(Mapping[Any, V]):
     def _refresh_entries(self) -> dict[Any, V]:
         """Applies the changes that have arrived, and returns the entries. Other threads may see tombstones in
         them."""
-        # Raise here, since cancellation reaches neither threads nor readers outside the block.
+        # Raise the error here too. Cancelling the ``async with`` block does not reach other threads, or
+        # readers outside the block.
         if self._error is not None:
             raise self._error.with_traceback(None)
         if denial := self._get_denial():
@@ -84,7 +87,8 @@ class CachedMap(Mapping[Any, V]):
     def _catch_up(self, events: Watch, event: Event | None) -> None:
         """Applies ``event`` and all events that have arrived after it, in one atomic update."""
         changes: dict[Any, Any] = {}
-        # The watch raises the error again when the cache's task asks for the next event.
+        # The error can be suppressed here: the watch raises it again when the cache's task asks for the next
+        # event.
         with suppress(QuorateError):
             while event is not None:
                 self._collect_change(event, changes)
@@ -120,8 +124,8 @@ class CachedMap(Mapping[Any, V]):
                 events._keep_writes_whole()
                 await self._load_listing(events)
                 self._events = events
-                # Keep this watch across a deletion: the client's calls would not wait for a new watch and its
-                # listing.
+                # Keep using this watch if the map is deleted. With a new watch, the client's calls would
+                # return before the new listing is loaded.
                 events._follow_name()
                 ready.set()
                 async for event in events:
@@ -167,9 +171,9 @@ class CachedMap(Mapping[Any, V]):
         return iter(self.copy())
 
     def copy(self) -> dict[Any, V]:
-        """Returns the current entries as a dict, with all of an atomic write or none of it. Like a listing,
-        it has an ``Unreadable`` in place of an invalid value. ``dict(entries)`` is not atomic, and raises
-        KeyError if an entry is removed meanwhile."""
+        """Returns an atomic snapshot of the current entries as a dict. The snapshot never shows only part of
+        an atomic write. As in a listing, an ``Unreadable`` stands in place of an invalid value. By contrast,
+        ``dict(entries)`` is not atomic, and raises KeyError if an entry is removed meanwhile."""
         return {
             key: value for key, value in self._refresh_entries().copy().items() if value is not _TOMBSTONE
         }

@@ -17,8 +17,8 @@ from quorate.primitives.handles.watching import Watch
 from quorate.primitives.wire.codec import Key, encode_key
 
 KEYS_WATCHED_MAX: Final = 256
-"""The most keys that get a watch each. More keys share one watch of their common prefix, because a node
-serves at most 4,096 watches per connection."""
+"""The limit on how many keys get a watch of their own. Above this limit, all keys share one watch on their
+common prefix, because a node serves at most 4,096 watches per connection."""
 
 
 class HasRevision(Protocol):
@@ -45,8 +45,8 @@ class KeyWait(Generic[E]):
         needs_all: bool,
     ) -> None:
         """``watch`` opens a watch for an encoded ``key`` or ``prefix``. ``revisions`` maps each key to the
-        revision that the caller knows, or to 0 for no entry. The wait ends when any key has another revision,
-        or with ``needs_all`` when all do."""
+        revision that the caller knows, or to 0 for no entry. The wait ends when any key's revision has
+        changed. With ``needs_all``, it ends only when the revisions of all keys have changed."""
         self._watch: Final = watch
         self._read: Final = read
         self._unchanged: Final = dict(revisions)

@@ -1,7 +1,8 @@
-"""Finds the value that earlier calls of a transaction write to an entry of a map, or to a value.
+"""Finds the bytes that the earlier calls of a transaction write to a map entry, or to a primitive of the type
+``value``.
 
-A later call that expects a value is compared with these bytes, not with the stored ones. The client and the
-leader both need them to choose the encoding of the expected value.
+A later call, such as a compare-and-set, compares its expected value with these bytes, not with the stored
+bytes. The client and the leader both need these bytes to choose the encoding of the expected value.
 """
 
 from __future__ import annotations
@@ -17,8 +18,9 @@ from quorate.primitives.wire.transaction_records import Part, PartKind
 
 
 def find_earlier_write(call: Part, earlier: Sequence[Part]) -> bytes | None:
-    """Returns the last value that the ``earlier`` calls write to the entry or value that ``call`` reads, or
-    None if they write none. All calls are for one primitive. Their arguments need not be valid."""
+    """Returns the last bytes that the ``earlier`` calls write to the target of ``call``, or None if they do
+    not write to it. The target is a map entry or a ``value`` primitive. All calls must be for the same
+    primitive. Their arguments need not be valid."""
     for part in reversed(earlier):
         if part.kind != PartKind.QUERY and (written := _find_written_value(part, call.args[:1])) is not None:
             return written

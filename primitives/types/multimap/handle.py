@@ -52,8 +52,9 @@ from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, U64, Answer
 
 COMPARED_MAX: Final = 100
-"""The number of a key's oldest values that a put searches for another encoding of its value. Without a limit,
-filling a key would take quadratic time."""
+"""The limit on how many stored values a put compares with its own value, to find a duplicate in another
+encoding. The put compares only the key's oldest values. Without a limit, filling a key would take quadratic
+time."""
 _KEYS_AT_ONCE: Final = 64
 
 
@@ -118,21 +119,23 @@ def _make_event_shape(codec: Codec) -> EventShape:
 class Multimap(WatchedHandle, Generic[V]):
     """Several values for each key, shared by all clients.
 
-    A key has each value once, and its values keep the order in which they were put. Keys and values are like
-    those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not matter. Putting,
-    finding and removing a value takes as long in a key with a million values as in one with few.
+    A key cannot have the same value twice, and its values keep the order in which they were put. Keys and
+    values are like those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not
+    matter. Putting, finding and removing a value takes the same time whether the key has a million values or
+    only a few.
 
-    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
-    A call about several keys is atomic within a partition at most.
+    A multimap has 16 partitions by default. When it is created, ``partitions`` can choose from 1 to 1,024,
+    and ``pinned`` chooses a single partition. All values of a key live in the partition that the key's hash
+    selects. Calls about one key are linearizable. A call about several keys is atomic within a partition at
+    most.
 
     Other clients may store bytes that are not a valid value. Listings and watches return a
     ``quorate.Unreadable`` in their place.
 
     In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
     for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
-    may have stored another form. So ``contains`` and ``remove`` read all values of the key if they do not
-    find their value in that form, and ``put`` first reads the key's oldest 100 values.
+    may have stored another form. So if ``contains`` or ``remove`` does not find the normalized form, it reads
+    all values of the key. For the same reason, ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -191,8 +194,8 @@ class Multimap(WatchedHandle, Generic[V]):
 
     def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the values of ``key``, in the order in which they were put. Each
-        page of up to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes
-        exactly once; one that is put or removed meanwhile may be missing."""
+        page of up to 1,000 values and 256 KiB is read atomically. A value that exists during the whole
+        iteration is yielded exactly once. A value that is put or removed meanwhile may be missing."""
         return _Values(self._port, self._ref, encode_key(key), read or self._read, self._codec.read)
 
     async def count(self, key: Key, *, read: ReadLevel | None = None) -> int:
@@ -293,9 +296,9 @@ class Multimap(WatchedHandle, Generic[V]):
         return bool(U32.unpack(answer.result)[0])
 
     async def put_many(self, items: Iterable[tuple[Key, V]]) -> int:
-        """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
-        command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
-        commands may have taken effect."""
+        """Puts (key, value) pairs in order, like :meth:`put`, and returns how many were new. The pairs are
+        sent in batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one
+        partition. If the call fails, some batches may have taken effect."""
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
         pairs = await encode_all(self._port, lambda item: _encode_pair(self._codec, item), items)
@@ -323,10 +326,11 @@ class Multimap(WatchedHandle, Generic[V]):
         return await self.replace_values(key, ())
 
     async def replace_values(self, key: Key, values: Iterable[V]) -> int:
-        """Removes all values of ``key``, puts these in their place, and returns how many it had.
+        """Replaces all values of ``key`` with ``values``. Returns the number of values that the key had
+        before.
 
-        That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
-        :meth:`put_many`; if the call fails, some may be missing."""
+        The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
+        :meth:`put_many`. If the call fails, some of those values may be missing."""
         values = check_collection(values, "replace_values", "values")
         encoded_key, encoded = (
             encode_key(key),
@@ -368,9 +372,9 @@ class Multimap(WatchedHandle, Generic[V]):
         )
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
-        """Iterates with ``async for`` over pairs of a key and one of its values. The values of a key come one
-        after the other, in their order; the keys in no particular order. Pages are like those of
-        :meth:`values`."""
+        """Iterates with ``async for`` over (key, value) pairs. The values of one key are yielded
+        consecutively, in their order. The keys come in no particular order. The pairs are read in pages, as
+        by :meth:`values`."""
         return PartitionScan(
             self._port,
             self._ref,

@@ -61,7 +61,7 @@ _HARMLESS: Final = frozenset(
 )
 _PARSERS: Final = frozenset(("datetime.datetime.strptime", "time.strptime"))
 _NUMERIC_FORMAT: Final = re.compile(r"([^%]|%[dfGHIjmMSuUVwWyYz%])*")
-"""A format of ``strptime`` that needs neither the host's locale nor the names of its time zone."""
+"""Matches a ``strptime`` format that depends neither on the host's locale nor on its time zone names."""
 _ROUNDED: Final = frozenset(
     f"math.{name}"
     for name in (
@@ -141,7 +141,7 @@ _CHANGING: Final = frozenset(
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
 """Built-in functions whose result exposes the iteration order of a set."""
 _INTERNAL: Final = frozenset(("_context", "_reads", "_view"))
-"""The names that ``StateMachine`` uses itself, and that a subclass may choose by accident."""
+"""The private attribute names of ``StateMachine``. A user's subclass may redefine one by accident."""
 
 
 def imports(tree: ast.Module, package: str = "") -> dict[str, str]:
@@ -176,8 +176,8 @@ class Search:
     """Checks one module for state machine code whose result may differ between replicas."""
 
     def __init__(self, path: Path, module: str, searches: dict[Path, Search] | None = None) -> None:
-        """Parses the module. ``searches`` caches the checkers of the project's modules by path, and this
-        checker adds itself to it."""
+        """Parses the module. ``searches`` maps the path of each project module to its :class:`Search`. The
+        new instance adds itself to that dict."""
         self.tree: Final = ast.parse(path.read_bytes(), str(path))
         self._path: Final = path
         self._module: Final = module
@@ -199,8 +199,8 @@ class Search:
                 yield node.lineno, "a machine is made anew for each call: instead of __init__, declare tables"
 
     def doubts(self) -> Iterator[tuple[Path, int, str]]:
-        """Yields (path, line number, message) for code that might make replicas differ. Also follows
-        references into the project's other modules."""
+        """Yields (path, line number, message) for each warning about code that might make replicas differ.
+        Also checks the code that this module uses from the project's other modules."""
         checked = set(self._reached(self._machines()))
         to_visit: list[tuple[Search, Definition]]
         to_visit = [(self, one) for one in self._classes.values() if self._is_machine(one)]
@@ -250,14 +250,14 @@ class Search:
         )
 
     def _local_base(self, base: ast.expr) -> ast.ClassDef | None:
-        """Returns the class in this module that a base class expression names, or None. Only a class defined
-        earlier counts, because a class may have the same name as its imported base."""
+        """Returns the class in this module that the base class expression ``base`` names, or None. The class
+        must be defined before ``base``, because a class may have the same name as its imported base."""
         local = self._classes.get(name_of(base))
         return local if local is not None and (local.end_lineno or 0) < base.lineno else None
 
     def _bases(self, base: ast.expr) -> list[tuple[Search, Definition]]:
-        """Resolves a base class expression to its definition in the project, with the checker of its
-        module."""
+        """Resolves a base class expression. Returns a list with the :class:`Search` of the defining module
+        and the definition, or an empty list if the base is not in the project."""
         local = self._local_base(base)
         return self._definitions(self._meaning(base)) if local is None else [(self, local)]
 
@@ -281,8 +281,9 @@ class Search:
                         to_visit.append(definition)
 
     def _definitions(self, full_name: str) -> list[tuple[Search, Definition]]:
-        """Looks up a full dotted name in the project's other modules. Returns a list with that module's
-        checker and the class or function definition, or an empty list if there is none."""
+        """Looks up a full dotted name in the project's other modules. Returns a list with one pair: the
+        :class:`Search` of the defining module, and the class or function definition. Returns an empty list if
+        the name is not found."""
         module, _, name = full_name.rpartition(".")
         path = _project_file(module, self._module) if module else None
         if path is None:
@@ -295,7 +296,8 @@ class Search:
         return [] if origin in ("", full_name) else search._definitions(origin)
 
     def _lineage(self, node: ast.ClassDef) -> Iterator[tuple[Search, ast.ClassDef]]:
-        """Yields a class and all its base classes in the project, each with the checker of its module."""
+        """Yields a class and all its base classes in the project, each with the :class:`Search` of its
+        module."""
         yield self, node
         for base in node.bases:
             for search, definition in self._bases(base):
@@ -315,8 +317,8 @@ class Search:
                     yield node.lineno, f"{text}: rename it, or write super().{name} for the original"
 
     def _forgotten(self, root: Definition) -> Iterator[tuple[int, str]]:
-        """Yields a warning for each write to state outside the tables, which is lost after the call or at a
-        restart."""
+        """Yields a warning for each write to state outside the tables. Such state is lost after the call or
+        at a restart."""
         remedy = "keep what must last in a quorate.StateTable"
         shared_containers = frozenset(_containers(self.tree.body))
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
@@ -478,8 +480,8 @@ def _targets(node: ast.AST) -> list[ast.expr]:
 
 
 def _containers(body: Iterable[ast.stmt], kinds: frozenset[str] = _CONTAINERS) -> Iterator[str]:
-    """Yields the names to which a module or class body assigns a container of one of ``kinds``, such as a
-    list or dict."""
+    """Yields each name that ``body``, a module or class body, binds to a container. ``kinds`` holds the names
+    of the container types, such as ``list`` and ``dict``."""
     for node in body:
         if isinstance(node, (ast.AnnAssign, ast.Assign)) and _is_container(node.value, kinds):
             yield from filter(None, map(name_of, _targets(node)))
@@ -494,8 +496,8 @@ def _is_container(node: ast.expr | None, kinds: frozenset[str] = _CONTAINERS) ->
 
 
 def _changes(node: ast.AST, container_names: frozenset[str]) -> Iterator[ast.expr]:
-    """Yields each expression under ``node`` through which a container named in ``container_names`` is
-    mutated. Mutable default arguments count as such containers too."""
+    """Searches ``node`` for code that mutates a container named in ``container_names``, or a mutable default
+    argument. Yields the container's expression for each mutation."""
     container_names -= _variables(node)
     if isinstance(node, _SCOPES):
         names = [one.arg for one in (*node.args.posonlyargs, *node.args.args)]
@@ -579,6 +581,7 @@ def _is_installed(origin: str | None) -> bool:
 
 
 def name_of(node: ast.AST) -> str:
+    """Returns the identifier of a ``Name`` node, or an empty string for any other node."""
     return node.id if isinstance(node, ast.Name) else ""
 
 
@@ -589,6 +592,6 @@ def _is_set(node: ast.expr) -> bool:
 
 
 def _is_harmless(full_name: str) -> bool:
-    """Whether a dotted name is deterministic: it equals, extends or is a prefix of a name in
-    ``_HARMLESS``."""
+    """Whether a dotted name is known to be deterministic. That is the case for each name in ``_HARMLESS``,
+    for its attributes, and for its parent modules and classes."""
     return any(f"{one}.".startswith(f"{full_name}.") or full_name.startswith(f"{one}.") for one in _HARMLESS)

@@ -1,9 +1,11 @@
-"""Describes the run-time contents of a name that is part of a class's seal (its fingerprint; see
-``seals.py``). The contents are the data in its containers after the import, and the code that they refer to,
-whichever module put them there.
+"""Renders run-time values as text, for use in a class's seal. A seal is a fingerprint of the class's code;
+see ``seals.py``. For each name in the seal, the text covers the data that the name's containers hold after
+the import. It also covers the code that this data refers to. It does not matter which module filled the
+containers.
 
-Data outside a container do not count, because the statement that binds the name covers them, and an object
-may also hold a host's settings. No result may depend on ids, hash seeds, or the version of Python.
+Data outside containers is left out. The seal already covers that data through the statement that binds the
+name, and an object may also hold host-specific settings. No result may depend on ids, hash seeds, or the
+version of Python.
 """
 
 from __future__ import annotations
@@ -42,8 +44,8 @@ _PLAIN_BASES: Final = frozenset(("abc", "builtins", "collections", "collections.
 """Modules whose classes add no private attributes to the instances of a subclass."""
 _CACHE: Final = re.compile(r"(cache|memo)$", re.IGNORECASE)
 _DEPTH_MAX: Final = 24
-"""The depth limit of the walk. Unlike a set of visited objects, it cuts a cycle at a point that does not
-depend on the order of the walk."""
+"""The depth limit of the walk, which stops it in a cycle. A set of visited objects would stop it too, but at
+a point that depends on the order of the walk."""
 _TEXT_MAX: Final = 1000
 
 
@@ -63,8 +65,8 @@ class Contents:
         self._written: Final[dict[tuple[int, int], tuple[object, str]]] = {}
 
     def held(self, name: str, value: object, attributes: tuple[str, ...] = ()) -> Iterator[str]:
-        """Yields a text for each outermost container in the value of ``name``, or in the part of it that
-        ``attributes`` select."""
+        """Yields a text for each outermost container within ``value``, which is the value of ``name``. If
+        ``attributes`` is given, only the part of ``value`` at that attribute path is searched."""
         to_visit = deque([] if _CACHE.search(name) else [("", value, attributes)])
         seen: dict[int, object] = {}
         while to_visit:
@@ -142,8 +144,8 @@ class Contents:
         return ".".join(["" if module == self._home else module_label, *names])
 
     def _parts(self, value: Any) -> dict[str, object]:
-        """Records the project code that a value refers to, and returns its named parts, such as attributes
-        and defaults, but not its container elements."""
+        """Returns the named parts of a value, such as its attributes and default arguments, but not its
+        container elements. Also records the project code that the value refers to."""
         kind = type(value)
         parts: dict[str, object] = {}
         owner = value if issubclass(kind, type) else kind
@@ -197,7 +199,7 @@ class Contents:
         return parts | self._attributes(function)
 
     def _attributes(self, value: object) -> dict[str, object]:
-        """The attributes of an object, without those that Python or a library keeps there."""
+        """Returns an object's attributes by name. Omits the attributes that Python or a library has added."""
         kind = type(value)
         state: Any = object.__getstate__(value)
         instance_dict, slots = state if isinstance(state, tuple) else (state, None)

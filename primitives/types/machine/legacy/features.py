@@ -1,7 +1,7 @@
-"""Finds the features of level 14 in the timers and hooks of a user's state machine.
+"""Detects whether the timers and hooks of a user's state machine use features that need feature level 14.
 
 Below that level, these features raise an error. A command's caller sees the error, but a failed timer is lost
-for good. So a leader does not let a state machine begin to run such a class before the level is raised.
+for good. So the leader refuses to start a state machine with such a class until the level is raised.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from quorate.primitives.types.machine.unversioned.branches import definition, so
 
 
 def new_feature(machine_class: type[StateMachine]) -> str:
-    """Returns the first feature of level 14 that the class's timers or hooks use, with its method, such as
-    ``self.unix_ms in Seats.free``. Returns an empty string if they use none."""
+    """Finds the first feature of level 14 that the class's timers or hooks use. Returns the feature and the
+    method that uses it, such as ``self.unix_ms in Seats.free``. Returns an empty string if they use no such
+    feature."""
     sources = sources_of(machine_class)
     methods: dict[str, list[ast.AST]] = {}
     for base in machine_class.__mro__:

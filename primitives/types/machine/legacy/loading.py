@@ -1,8 +1,8 @@
 """Loads users' state machines for a node that may have to apply log entries below feature level 16.
 
 A machine's module is recompiled here, with a counter in each loop and function; see
-``legacy/rewriting.py``. Before that, the methods of its machines, and the functions that they use, are
-searched for what would break determinism; see ``legacy/checks.py``.
+``legacy/rewriting.py``. Before that, ``legacy/checks.py`` searches the state machines' methods, and the
+functions that they use, for non-deterministic code.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ from quorate.primitives.types.machine.project import project_spec
 from quorate.primitives.types.machine.versions import is_declared
 
 NEW_FEATURES: Final[dict[tuple[str, int], str]] = {}
-"""Maps (class name, version) to a feature of level 14 that the class's timers or hooks use, or to an empty
-string; see ``features.py``."""
+"""Maps (class name, version) to a description of a level 14 feature that the class's timers or hooks use. The
+description is empty if they use none. See ``features.py``."""
 SEALS: Final[dict[tuple[str, int], dict[str, str]]] = {}
 """Maps (class name, version) to the class's seal, the hashes of its code that reveal an edit. The seal is
 empty for a class without ``version=``. See ``legacy/seals.py``."""
@@ -79,9 +79,10 @@ def load_copy(name: str) -> list[str]:
 
 
 def forget(imported: Iterable[str], home: str) -> None:
-    """Undoes the import of the module ``home`` before :func:`load_copy` runs, by unloading the project
-    modules among ``imported``. Older releases never imported ``home``, and the copy must see the same
-    ``sys.modules`` as it did with them: pydantic, for example, looks up field types there."""
+    """Undoes the import of the module ``home``, so that :func:`load_copy` can run. Unloads each module in
+    ``imported`` that belongs to the project. Older releases never imported ``home``, and the private copy
+    must see the same ``sys.modules`` as under those releases. For example, pydantic looks up field types in
+    ``sys.modules``."""
     for name in [one for one in imported if one in sys.modules and project_spec(one, home)]:
         package, _, attribute = name.rpartition(".")
         module, names = sys.modules.pop(name), getattr(sys.modules.get(package), "__dict__", {})
@@ -96,8 +97,8 @@ def _check_tables(machine_class: type[StateMachine]) -> None:
 
 
 def _check_module(machine_class: type[StateMachine]) -> None:
-    """Refuses a class with ``version=`` whose previous version is defined in another module. The inherited
-    methods would run without the rewriting that keeps replicas equal."""
+    """Raises :class:`OldRule` if the previous version of a class with ``version=`` is defined in another
+    module. The inherited methods would then run without the instrumentation that keeps replicas identical."""
     for base in machine_class.__bases__:
         if (
             is_machine(base)

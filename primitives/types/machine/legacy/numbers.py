@@ -3,7 +3,7 @@
 
 Logs hold calls that older releases ran without these guards, and such calls must keep their results. So a
 guard either finds the same result faster, or refuses only what takes over four minutes of CPU time. That is
-why the limits are far above those of ``sizes.py``. Lower ones would need a feature level.
+why the limits are far above the limits in ``sizes.py``. Lowering them would need a new feature level.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ they are cheap."""
 _FACTORS_MAX: Final = 9_000_000
 """The most factors that ``factorial``, ``perm`` or ``comb`` may multiply."""
 _FACTORS_BITS: Final = 63
-"""For a count of factors with more bits, Python raises OverflowError at once."""
+"""If the number of factors needs more bits than this, Python itself raises OverflowError at once."""
 
 
 # --- Ranges -------------------------------------------------------------------------------------------------
@@ -148,7 +148,8 @@ def _check_fraction(numerator: Any) -> None:
     elif type(numerator) is str:
         digits, letter, exponent = numerator.replace("E", "e").rpartition("e")
         if letter:
-            Fraction(digits + letter + re.sub(r"\d", "0", exponent))  # A malformed text keeps its own error.
+            # Parse the text with a zero exponent first, so that malformed text still raises its usual error.
+            Fraction(digits + letter + re.sub(r"\d", "0", exponent))
             _refuse_above(abs(int(exponent)), _EXPONENT_MAX, "digits")
 
 

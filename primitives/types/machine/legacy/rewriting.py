@@ -118,7 +118,8 @@ def counting(tree: ast.Module) -> ast.Module:
 
 
 class _Counting(ast.NodeTransformer):
-    """Puts a counter into each loop and function, and sorts sets wherever their order would show."""
+    """Inserts a step counter into each loop and function. Also sorts each set whose iteration order could
+    affect a result."""
 
     def __init__(self, imported: dict[str, str]) -> None:
         self._imported: Final = imported

@@ -3,9 +3,9 @@ changed seal can stop a node from starting (``shards/replica/system/seals.py``),
 of a call.
 
 A seal has a hash for each top-level name of the project that the class reaches. That hash covers the
-statements which bind or change the name. Any module can fill a container that the name holds, so the hash
-also covers the contents after the import, and the code that they refer to (``contents.py``). Of a library,
-only the imported name counts.
+statements that bind or change the name. If the name holds a container, any module may have filled it. So the
+hash also covers the container's contents after the import, and the code that those contents refer to
+(``contents.py``). For a library, only the imported name is hashed, not its code.
 
 Clusters store seals, so the same source must have the same seal in every release. That is why this file and
 ``syntax.py`` share no code with ``checks.py``, whose rules may change.
@@ -34,8 +34,8 @@ edit of the file must be ignored."""
 
 
 class LostAssert(Exception):
-    """Raised when ``python -O`` has removed an ``assert`` that the class can reach. The argument is the
-    top-level name that contains it."""
+    """Raised when ``python -O`` has removed an ``assert`` that the class can reach. The argument is the name
+    of the top-level definition that contains the ``assert``."""
 
 
 def seal_of(machine_class: type, module: ModuleType, tree: ast.Module) -> dict[str, str]:
@@ -56,7 +56,7 @@ def seal_of(machine_class: type, module: ModuleType, tree: ast.Module) -> dict[s
 
 
 class _Source:
-    """The top-level statements of a module, by the names that they bind or change."""
+    """Maps each top-level name of a module to the statements that bind or change it."""
 
     def __init__(self, tree: ast.Module, package: str, machines: set[str]) -> None:
         self.package: Final = package
@@ -94,8 +94,8 @@ class _Project:
         return {name: hashlib.sha256(texts[name].encode()).hexdigest()[:12] for name in sorted(texts)}
 
     def visit(self, module: str, dotted: Dotted) -> Iterator[tuple[str, Dotted]]:
-        """Adds the first name of ``dotted`` in ``module`` to the seal. Yields the (module, dotted name) pairs
-        that it refers to, which must be visited too."""
+        """Adds the top-level name ``dotted[0]`` of ``module`` to the seal. Yields a (module, dotted name)
+        pair for each name that its definition refers to. The caller must visit those too."""
         source = self._source(module)
         if source is None:
             return
@@ -137,7 +137,8 @@ class _Project:
         self, key: str, module: str, source: _Source, statement: ast.stmt
     ) -> Iterator[tuple[str, Dotted]]:
         """Yields the (module, dotted name) pairs that ``statement`` reads. The statement belongs to the
-        top-level name ``key``, which is recorded if ``python -O`` would change it."""
+        top-level name ``key``. If ``python -O`` would change the statement, ``key`` is added to
+        ``asserting``."""
         if any(map(syntax.is_optimized_away, ast.walk(statement))):
             self.asserting.add(key)
         imported = list(syntax.imported(statement, source.package))
@@ -176,6 +177,7 @@ class _Project:
                     yield from self._used(key, module, source, statement)
 
     def _is_project(self, module: object) -> bool:
+        """Whether ``module`` is the name of a module that belongs to the user's project."""
         try:
             return isinstance(module, str) and self._source(module) is not None
         except ModuleNotFoundError:  # A class's __module__ can name a module that does not exist.

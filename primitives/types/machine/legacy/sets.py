@@ -1,6 +1,6 @@
-"""Gives the sets of users' machines an order that all replicas share. A set's own order depends on the
-process, since Python hashes texts and bytes differently in each. Even the order of numbers depends on whether
-Python read their module from its cache.
+"""Gives the sets in users' state machines the same iteration order on all replicas. A set's own order depends
+on the process, since Python hashes strings and bytes differently in each process. Even the order of a set of
+numbers depends on whether Python loaded the module from its bytecode cache.
 
 ``rewriting.py`` puts these functions into the source of a machine's module.
 """
@@ -98,8 +98,9 @@ def _shows_set(value: Any, depth: int) -> bool:
 
 
 def formatted(owner: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Calls ``owner.format(...)``. For a string, first checks the field widths and sorts any sets among the
-    arguments. A keyword argument may have any name, even ``owner``, which mypyc would not allow."""
+    """Calls ``owner.format(...)``. If ``owner`` is a string, first checks the field widths and sorts any sets
+    among the arguments. The caller may pass a keyword argument of any name, even ``owner``. mypyc would not
+    allow that in compiled code."""
     if not isinstance(owner, str):
         return owner.format(*arguments, **named)
     check_format(owner, arguments, named)

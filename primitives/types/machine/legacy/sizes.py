@@ -1,5 +1,6 @@
-"""Refuses single steps of users' machines that would take very long or much memory, such as ``"-" * n`` for a
-large ``n``. They would stop every replica, and again after each restart, since the call is in the log.
+"""Rejects a single step of a user's state machine if it would take very long or use much memory. An example
+is ``"-" * n`` for a large ``n``. Such a step would stall every replica. It would do so again after each
+restart, since the call is in the log.
 
 ``rewriting.py`` puts these functions into the source of a machine's module.
 """
@@ -26,8 +27,8 @@ class BrokeRule(Exception):
 
 
 def is_memory_short() -> bool:
-    """Whether this node is really low on memory. If it is not, a MemoryError means that the step asked for
-    far too much."""
+    """Whether this node is really low on memory. If the node has memory to spare, a MemoryError means that
+    the user's code requested far too much."""
     try:
         bytearray(_RESERVE_BYTES)
     except MemoryError:
@@ -43,7 +44,7 @@ def limit(size: int, most: int = SIZE_MAX) -> None:
 
 def capped(items: Any) -> Any:
     """Limits the length of ``items``, for a function that consumes all of them at once. A range is checked
-    now, and an iterator, which may be endless, while it is read."""
+    immediately. An iterator may be endless, so it is checked while it is read."""
     if isinstance(items, range):
         limit((items.stop - items.start) // items.step)
     elif hasattr(type(items), "__next__"):
@@ -53,8 +54,8 @@ def capped(items: Any) -> Any:
 
 
 def _stopped(budget: repeat[bool]) -> Iterator[Any]:
-    """An empty iterator, chained after the real elements, that raises BrokeRule if they have used up
-    ``budget``."""
+    """Raises BrokeRule if ``budget`` is used up, and otherwise yields nothing. The caller chains this
+    generator after the real elements."""
     if not operator.length_hint(budget):
         raise BrokeRule(f"a step would read more than {SIZE_MAX} elements")
     yield from ()
@@ -89,7 +90,8 @@ vars(_SPECS)["format_field"] = _format_field
 
 
 def check_format(template: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> None:
-    """Checks the widths in ``template.format(...)``, which may be arguments, as in ``{:{}}``."""
+    """Checks the field widths in ``template.format(...)``. A width may also come from an argument, as in
+    ``{:{}}``."""
     if _LONG_NUMBER.search(template) or _INNER_FIELD.search(template):
         _only_broken_rules(_SPECS.vformat, template, arguments, named)
 

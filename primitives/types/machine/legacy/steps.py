@@ -1,8 +1,8 @@
 """Counts the steps of a call to a user's machine, so that an endless loop ends in the same place on every
 replica.
 
-``rewriting.py`` puts the functions of this file into the source of the machine's module, and those of
-``sizes.py``, ``numbers.py``, ``sets.py`` and ``sums.py`` that it imports.
+``rewriting.py`` inserts calls to this file's functions into the source of the machine's module. That includes
+the functions that this file re-exports from ``sizes.py``, ``numbers.py``, ``sets.py`` and ``sums.py``.
 """
 
 from __future__ import annotations
@@ -76,8 +76,9 @@ functions directly. It is a context variable so that nodes in threads of one pro
 
 
 def begin(level: int = 0) -> None:
-    """Resets the step budget for a new call at feature level ``level``. From level 16 on nothing is counted,
-    although a node keeps running its instrumented copy of a module until it restarts."""
+    """Resets the step budget for a new call at feature level ``level``. From level 16 on, steps are not
+    counted. The instrumented copy of a module may still call this file then, because a node uses that copy
+    until it restarts."""
     any_python.set(level >= LEVEL_OF_ANY_PYTHON)
     is_counted = level < LEVEL_OF_EFFECTS
     _current.set(_Steps() if is_counted else None)
@@ -116,7 +117,8 @@ def leave() -> None:
 
 
 def each(items: Iterable[Any]) -> Iterator[Any]:
-    """Iterates over ``items`` and counts them. Refuses sets, whose order differs between replicas."""
+    """Iterates over ``items``, and counts one step for each item. Raises BrokeRule for a set, whose order
+    differs between replicas."""
     if isinstance(items, (set, frozenset)):
         raise BrokeRule("a loop over a set, whose order differs between replicas: use sorted(...)")
     for item in items:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 any_python: Final[ContextVar[bool]] = ContextVar("any_python", default=False)
 """Whether the current call runs at ``LEVEL_OF_ANY_PYTHON`` or above. It is false while a module is imported,
-because old log entries also use the constants computed then."""
+because the import computes constants that old log entries also use."""
 
 
 def _in_order(items: Any, /, start: Any = 0) -> Any:
@@ -25,8 +25,8 @@ def _in_order(items: Any, /, start: Any = 0) -> Any:
 
 
 class _Sum:
-    """A callable that behaves exactly like the built-in ``sum`` for old log entries. It is an object because
-    a plain function would become a bound method when stored in a class."""
+    """Replaces the built-in ``sum``. For old log entries, it behaves exactly like the built-in. It is a
+    callable object because a plain function would become a bound method when stored in a class."""
 
     def __call__(self, /, *arguments: Any, **named: Any) -> Any:
         return _in_order(*arguments, **named) if any_python.get() else sum(*arguments, **named)

@@ -19,9 +19,9 @@ _NAME: Final = re.compile(r"[A-Za-z_]\w*(?:\.\w+)*")
 
 
 def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
-    """Returns a module's statements without docstrings, annotations, and blocks that no node runs. Libraries
-    read the annotations of a class's fields, so those are kept, except in the classes named in
-    ``machines``."""
+    """Returns a module's statements without docstrings, annotations, and blocks that never run in a Quorate
+    node, such as ``if TYPE_CHECKING:``. The annotations of a class's fields are kept, because libraries read
+    them. The classes named in ``machines`` lose those annotations too."""
     tree = deepcopy(tree)
     to_visit: list[ast.AST] = [tree]
     while to_visit:
@@ -39,8 +39,8 @@ def essence(tree: ast.Module, machines: set[str]) -> list[ast.stmt]:
 
 
 def _effective(body: list[ast.stmt], *, has_fields: bool) -> Iterator[ast.stmt]:
-    """Yields the statements of ``body`` that have an effect on a node. Annotations are kept only if
-    ``has_fields``."""
+    """Yields the statements of ``body`` that have an effect when a Quorate node runs the module. Annotations
+    are kept only if ``has_fields`` is true."""
     for statement in body:
         match statement:
             case ast.Pass() | ast.Expr(value=ast.Constant()):
@@ -88,7 +88,7 @@ def is_optimized_away(node: ast.AST) -> bool:
 
 
 def _in_scope(nodes: Iterable[ast.AST]) -> Iterator[ast.AST]:
-    """Yields these nodes and their parts, without the insides of functions and classes."""
+    """Yields ``nodes`` and their descendants, but does not descend into functions and classes."""
     for node in nodes:
         yield node
         if isinstance(node, ast.comprehension):
@@ -113,9 +113,9 @@ def bound(nodes: Iterable[ast.AST]) -> set[str]:
 
 
 def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modules: set[str]) -> set[str]:
-    """Returns the names whose values a top-level statement may change, as ``RATES.update(…)`` does. That
-    includes the names changed by any of the module's ``functions`` that the statement calls or uses as a
-    decorator."""
+    """Returns the names whose values a top-level statement may change, as ``RATES.update(…)`` does.
+    ``functions`` holds the module's functions. If the statement calls one of them, or uses it as a decorator,
+    the result also includes the names that this function changes."""
     nodes = list(_in_scope([statement]))
     names = _changed_by(nodes, modules)
     for call in _calls(nodes):
@@ -133,8 +133,9 @@ def changed(statement: ast.stmt, functions: Mapping[str, ast.FunctionDef], modul
 
 
 def _changed_by(nodes: list[ast.AST], modules: set[str]) -> set[str]:
-    """Returns the names whose attributes or items ``nodes`` assign, or whose methods they call for a side
-    effect. Calls on ``modules`` do not count."""
+    """Returns the names of the objects that ``nodes`` may mutate. An object counts if an attribute or item of
+    it is assigned, or if one of its methods is called for a side effect. Calls on the names in ``modules`` do
+    not count."""
     parts = (one for one in nodes if isinstance(one, (ast.Attribute, ast.Subscript)))
     receivers = {_root(one) for one in _calls(nodes) if isinstance(getattr(one, "func", one), ast.Attribute)}
     return {_root(one) for one in parts if not isinstance(one.ctx, ast.Load)} | (receivers - modules)
@@ -186,7 +187,7 @@ def _dotted(node: ast.AST) -> Dotted:
 
 
 def imported(statement: ast.stmt, package: str) -> Iterator[tuple[str, Dotted]]:
-    """Yields each name that an import within the statement binds, and what it stands for."""
+    """Yields (name, dotted target) for each name that an import within ``statement`` binds."""
     for node in ast.walk(statement):
         if isinstance(node, ast.Import):
             for alias in node.names:

@@ -1,5 +1,6 @@
-"""Reads the source of state machines whose classes lack ``version=``, and guesses what they mean.
+"""Analyzes the source of state machine classes that lack ``version=``, to guess which conversions an upgrade
+must run.
 
-These guesses decide what old log entries do, and such classes keep their results at every feature level. So
-this folder is frozen: neither correct nor extend them.
+These guesses decide what old log entries do, and such classes must behave the same at every feature level. So
+this folder is frozen: do not correct or extend the guesses.
 """

@@ -1,8 +1,9 @@
 """Finds the code that a method ``upgraded`` runs for one value of ``former``, without running it.
 
-It follows the source, decides each condition on the version, and enters the helpers that get the version. It
-takes both ways of any other condition. Where the version selects code in a way that it cannot follow, as in a
-loop or a dict of functions, each version counts as having code of its own.
+``former`` is the version that the rows are converted from. The analysis walks the source, and evaluates each
+condition that depends on that version. For any other condition, it follows both branches. It also enters each
+helper that receives the version as an argument. Sometimes the analysis cannot tell which code the version
+selects, as in a loop or a dict of functions. It then assumes that each version runs different code.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ Sources = Mapping[str, bytes]
 
 
 def sources_of(kind: type) -> Sources:
-    """Reads the source files that define a user's class's methods, and the files of the functions and modules
-    that those methods refer to."""
+    """Reads the source files in which the methods of the user's class ``kind`` are defined. Also reads the
+    files of the functions and modules that those methods refer to."""
     classes = (one for one in kind.__mro__ if one.__module__ != "quorate")
     members = (inspect.unwrap(one) for base in classes for one in vars(base).values() if callable(one))
     methods = [one for one in members if inspect.isfunction(one)]
@@ -124,7 +125,8 @@ class _Walk:
             self._mark_each_version(test)
             return None
         if value and isinstance(test, ast.Compare) and isinstance(test.ops[0], (ast.Eq, ast.In)):
-            self._mark(test)  # A branch that names a version counts even if it is empty.
+            # A branch that tests for this exact version is recorded even if its body is empty.
+            self._mark(test)
         return bool(value)
 
     def _follow(self, body: list[ast.stmt]) -> bool:
@@ -186,7 +188,7 @@ class _Walk:
         return isinstance(choices, (dict, range)) and index in (_UNKNOWN, *choices)
 
     def _call(self, node: ast.Call) -> None:
-        """Traces into a called function, passing on the arguments that are ``self`` or depend on the
+        """Traces into a called function. Passes on only those arguments that are ``self`` or depend on the
         version."""
 
         def evaluate_argument(argument: ast.expr) -> Any:

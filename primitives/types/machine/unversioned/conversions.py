@@ -1,13 +1,14 @@
-"""Runs each version's conversion, its method ``upgraded``, once and in order; from feature level 14 on.
+"""Runs each version's conversion once and in order, from feature level 14 on. A version's conversion is its
+method ``upgraded``.
 
-An upgrade takes a state machine through each version in turn. A later class inherits a conversion, or calls
-it through ``super()``, so each conversion is wrapped, and does nothing for rows that it has already
-converted.
+An upgrade takes a state machine through each version in turn. A later class may inherit a conversion, or call
+it through ``super()``. So each conversion gets a wrapper, which skips it if it has already converted the
+rows.
 
 A method that branches on its argument ``former`` may serve several versions; ``branches.py`` finds
-out which. If it has code for an older version, it replaces the conversions in between. If it has code for a
-later version, it runs again. These rules decide what log entries do, so they cannot change without a feature
-level.
+out which. If the method has a branch for an older version, the method replaces the conversions in between. If
+it has a branch for a later version, it runs again for that version. These rules decide what log entries do,
+so they cannot change without a feature level.
 """
 
 from __future__ import annotations
@@ -49,13 +50,15 @@ class _Conversion:
         }
 
     def only_calls(self, kind: type) -> bool:
-        """Whether the method does nothing with the state machine but call methods that ``kind`` overrides."""
+        """Whether the conversion method uses ``self`` only to call methods that the class ``kind``
+        overrides."""
         used = self.attributes - {"after"}
         return bool(used) and all(callable(vars(kind).get(name)) for name in used)
 
     def delegates_to(self, kind: type) -> bool:
-        """Whether the method only calls helpers that ``kind`` replaces, and that serve nothing else. Warns if
-        the helpers have other uses, since the class may still mean them as its conversion."""
+        """Whether the conversion method only calls helpers that ``kind`` overrides and that no other code
+        uses. If other code uses the helpers too, returns False and warns, because the author of ``kind`` may
+        still have meant the overrides as its conversion."""
         if not self.only_calls(kind):
             return False
         sources = sources_of(kind)
@@ -80,8 +83,8 @@ class _Conversion:
 
     def is_done(self, kind: type, former: int) -> bool:
         """Whether the method has nothing left to do for rows of version ``former``, because all its code for
-        that version ran in an earlier upgrade. Always false for a method of version 1: that version needs no
-        conversion, so its method is meant for all later versions."""
+        that version ran in an earlier upgrade. Always false for a method that version 1 defines. Version 1
+        needs no conversion, so such a method must be meant for all later versions."""
         version: int = self._kind.VERSION
         if not 1 < version <= former:
             return False
@@ -139,9 +142,10 @@ def next_version(former: int, classes: Mapping[int, type]) -> int:
 
 
 def is_redone_in_parts(version: int, classes: Mapping[int, type]) -> bool:
-    """Whether the next version overrides the helper of this version's conversion, and calls it from a timer.
-    The error message for too many rows recommends that fix, so such a version replaces a conversion that has
-    failed with this error."""
+    """Whether the next version redoes the conversion of ``version`` in parts. That means that the next
+    version overrides the conversion's helper, and calls the helper from a timer. The error message for too
+    many rows recommends this fix. So the next version then replaces a conversion that has failed with that
+    error."""
     following = classes[min((one for one in classes if one > version), default=version)]
     failed, redone = _conversion(classes[version]), _conversion(following)
     if failed is None or redone is None or "after" in failed.attributes:
@@ -150,8 +154,8 @@ def is_redone_in_parts(version: int, classes: Mapping[int, type]) -> bool:
 
 
 def convert(machine: Any, former: int) -> None:
-    """Calls a state machine's ``upgraded``, skipping the inherited conversions that rows of version
-    ``former`` have already been through."""
+    """Calls a state machine's ``upgraded`` to convert rows of version ``former``. Skips the inherited
+    conversions that have already run on those rows."""
     token = _is_upgrading.set(True)
     try:
         machine.upgraded(former)
