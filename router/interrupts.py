@@ -1,4 +1,5 @@
-"""Keeps Ctrl-C from interrupting state changes. Python may raise KeyboardInterrupt between any two steps.
+"""Keeps Ctrl-C from interrupting state changes. Without protection, Python may raise KeyboardInterrupt
+between any two bytecode instructions.
 
 This concerns trio only: under asyncio, Ctrl-C cancels the main task instead.
 """
@@ -14,13 +15,14 @@ from quorate.primitives.handles.handle import observe_subclasses
 C = TypeVar("C", bound=type)
 
 _unprotected_functions: Final[list[FunctionType]] = []
-"""The functions to protect from Ctrl-C once trio is imported. Programs on asyncio never import it."""
+"""The functions that must be protected from Ctrl-C as soon as trio is imported. Programs on asyncio never
+import trio."""
 
 
 def uninterrupted(cls: C) -> C:
     """A class decorator: delays KeyboardInterrupt while a function of the class runs, until the main task's
-    next checkpoint. This keeps state changes atomic. Functions that the class's methods await are protected
-    too, but their callers are not."""
+    next checkpoint. This keeps state changes atomic. The protection extends to everything that these
+    functions await, but not to code that calls them."""
     _unprotected_functions.extend(member for member in vars(cls).values() if isinstance(member, FunctionType))
     if "trio" in sys.modules:
         protect_pending_functions()

@@ -1,8 +1,8 @@
 """Generates the id of a successor cluster, which a restore or a recovery creates. See
 ``primitives/wire/succession.py``.
 
-The id shows whose successor a cluster is. So clients switch to a successor automatically, but never to an
-unrelated cluster.
+A successor's id has the same prefix as its predecessor's id. So clients switch to a successor automatically,
+but never to an unrelated cluster.
 """
 
 from __future__ import annotations

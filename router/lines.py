@@ -15,7 +15,7 @@ DEBUG: Final = 7
 _CHUNK_BYTES: Final = 4096
 """The number of bytes that a writable pipe accepts without blocking."""
 _partial_line_descriptors: Final[set[int]] = set()
-"""Descriptors whose last line was only written in part."""
+"""The file descriptors to which the most recent line was written only in part."""
 
 
 def is_journal(descriptor: int) -> bool:
@@ -29,9 +29,10 @@ def is_journal(descriptor: int) -> bool:
 
 
 def write_line(stream: Any, line: str, priority: int = INFO) -> None:
-    """Writes ``line`` to a standard stream. Drops it if the disk is full, the pipe is closed or its reader is
-    stuck. Neither raises nor waits. systemd's journal also gets the ``priority``. ``stream`` may be a custom
-    object, whose methods may return anything. If it is None, nothing is written."""
+    """Writes ``line`` to a standard stream, and never raises or waits. The line is dropped if the disk is
+    full, the pipe is closed, or the pipe's reader is stuck. If the stream goes to systemd's journal, the line
+    is prefixed with ``priority``. ``stream`` may be a custom object, whose methods may return anything. If
+    ``stream`` is None, nothing is written."""
     if stream is None:
         return  # Python sets the stream to None if the program was started without it.
     try:

@@ -1,14 +1,16 @@
-"""Assigns slots to groups: shares are even, and few slots move.
+"""Assigns slots to groups so that each group owns about as many slots, and as few slots as possible move.
 
 Each group gets an equal quota of slots. Slots without an owner go round-robin to the groups below their
-quota. If those groups still lack slots, they take them from the groups above their quota, evenly spaced
-around the ring. So no group is more than one slot above the average, and no slot moves without need.
+quota. If those groups still lack slots, they take slots from the groups above their quota. The slots that
+move are evenly spaced around the ring. So no group is more than one slot above the average, and no slot moves
+without need.
 
 A partitioned primitive has its partitions in consecutive slots (:func:`router.slots.slot_of_partition`),
-which this spreads over as many groups as possible. The spread is exact at first and after the number of
-groups doubles. After single groups came and went, some groups hold several partitions and some none. If a
-hash chose the owners, 6 of 16 groups would have none of 16 partitions. A map would then need several times as
-many partitions to use all groups, and fewer concurrent calls would be batched in one record.
+and this assignment spreads consecutive slots over as many groups as possible. The spread is perfect in a new
+cluster, and after the number of groups doubles. After single groups were added and removed, some groups hold
+several partitions and others hold none. Choosing the owners by hash would be worse: with 16 partitions and 16
+groups, about 6 groups would get no partition. A map would then need several times as many partitions to use
+all groups, and fewer concurrent calls would be batched in one record.
 
 The result depends only on the arguments, so it is the same on every host.
 """
@@ -69,7 +71,8 @@ def _pick_around_ring(owners: Sequence[GroupId], surplus: dict[GroupId, int]) ->
     for number in range(moves):
         slot = number * len(owners) // moves
         while not free[slot] or given_counts[owners[slot]] * moves >= surplus[owners[slot]] * (number + 1):
-            # Skip the slot if it is taken, or if its group has already given its share so far.
+            # Skip the slot if it is already picked, or if its group has given away its proportional share of
+            # the moves so far.
             slot = (slot + 1) % len(owners)
             steps_left -= 1
             if steps_left < 0:

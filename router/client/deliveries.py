@@ -1,8 +1,9 @@
 """Tracks grants that are being handed from the client's task to another thread.
 
-The client acknowledges a grant, such as a queue's element or a lock, once its caller has it. Until then it
-can withdraw the call. If the caller is a task, the client knows when the task has the grant. The blocking
-client makes calls for other threads, and a :class:`Delivery` says when they have the result.
+The client acknowledges a grant, such as a queue's element or a lock, once the caller has received the grant.
+Until then the client can withdraw the call. If the caller is a task, the client knows when the task has the
+grant. The blocking client makes calls for other threads, and a :class:`Delivery` reports when such a thread
+has received the result.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ class Driver(Protocol):
 
 
 class Delivery:
-    """Collects the grants of one task's calls until their receiver has taken them. They are then
-    acknowledged, or else withdrawn."""
+    """Collects the grants that one task's calls get on behalf of another thread. The grants are acknowledged
+    if that thread takes them, and withdrawn if it does not."""
 
     __slots__ = ("_grants",)
 
@@ -57,5 +58,5 @@ class Delivery:
 
 
 DELIVERY: Final[LoopVar[Delivery]] = LoopVar("quorate delivery")
-"""The :class:`Delivery` that collects the current task's grants. None means that the task itself is the
-receiver."""
+"""The :class:`Delivery` that collects the current task's grants. None means that the task uses its grants
+itself, and does not hand them to another thread."""

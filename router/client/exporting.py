@@ -1,5 +1,6 @@
-"""Chooses where spans are exported: to the program's own OpenTelemetry setup, or by OTLP over HTTP, as the
-standard environment variables configure it. Only clients and nodes that trace import this module."""
+"""Chooses where spans are exported. If the program has set up OpenTelemetry, its setup is used. Otherwise
+spans are sent by OTLP over HTTP, as configured by the standard environment variables. This module is imported
+only if tracing is enabled."""
 
 from __future__ import annotations
 
@@ -19,7 +20,8 @@ _EXPORTER_VARIABLE: Final = "OTEL_TRACES_EXPORTER"
 
 def tracer(attributes: tuple[tuple[str, str], ...] = ()) -> trace.Tracer:
     """Returns the tracer for Quorate's spans. ``attributes`` describe the process if the program has not set
-    up OpenTelemetry itself. Raises ValueError if the environment asks for another way to export."""
+    up OpenTelemetry itself. Raises ValueError if the environment asks for an exporter or protocol that
+    Quorate does not support."""
     return tracer_provider(attributes).get_tracer(NAME)
 
 

@@ -1,8 +1,8 @@
 """Listing and deleting namespaces.
 
-The cluster keeps no record of a namespace: it exists while it has a primitive. So the client asks each group
-which namespaces its names belong to, and deletes a namespace by deleting each of its primitives in the
-ordinary way.
+The cluster keeps no record of namespaces: a namespace exists while it contains a primitive. To list them, the
+client asks each group for the namespaces of that group's primitives. To delete a namespace, the client
+deletes each of its primitives.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from quorate.router.shardmap import ShardMap
 CONCURRENT_DELETIONS_MAX: Final = 256
 """The maximum number of deletions of unpartitioned primitives that are in progress at a time."""
 PARTITIONED_WEIGHT: Final = 16
-"""The deletion of a partitioned primitive counts as this many deletions. A node runs only 32 such deletions
-at a time, and delays further ones by a second."""
+"""Towards ``CONCURRENT_DELETIONS_MAX``, deleting a partitioned primitive counts as this many deletions. The
+reason is that a node runs only 32 such deletions at a time, and delays further ones by a second."""
 _NO_GROUP_PREFIX: Final = "there is no group"
 _NO_OPERATION_PREFIX: Final = "there is no operation"
 """The prefixes of a node's error messages for an unknown group and an unknown operation."""
@@ -55,8 +55,9 @@ class Namespaces:
         self._driver: Final = driver
 
     async def list_namespaces(self) -> AsyncIterator[Namespace]:
-        """Yields the namespaces in order. A name that moves to another group during a count may be missed, so
-        the groups count again until every slot has stayed in its place during one count."""
+        """Yields the namespaces, sorted by name. A primitive may be missed if its slot moves to another group
+        while the groups count their primitives. So the count is repeated until each slot has been counted at
+        least once without moving."""
         totals: Counter[str] = Counter()
         unsettled_slots: frozenset[int] | None = None
         map_before = await self._fetch_shard_map()
@@ -81,7 +82,8 @@ class Namespaces:
         return driver.core.shard_map
 
     async def _count(self, shard_map: ShardMap) -> Counter[str]:
-        """Counts the names of all groups page by page, by namespace. Waits for groups without a leader."""
+        """Counts the primitives in each namespace, by paging through all groups. If a group has no leader,
+        waits until it has one."""
         driver, core = self._driver, self._driver.core
         counts: Counter[str] = Counter()
         page_starts = {GroupId(group): b"" for group in sorted(set(shard_map.owners))}
@@ -104,8 +106,8 @@ class Namespaces:
     async def _take_page(
         self, group: GroupId, call: Call, counts: Counter[str], start: bytes
     ) -> bytes | None:
-        """Waits for a group's page that begins at ``start``, and adds its counts to ``counts``. Returns the
-        start of the page to request next, or None if the group is done."""
+        """Waits for one page of a group's counts, and adds them to ``counts``. ``start`` is where that page
+        begins. Returns the start of the page to request next, or None if the group has no more pages."""
         try:
             answer = await self._driver.outcome(call)
         except (Unavailable, Overloaded):
@@ -128,8 +130,8 @@ class Namespaces:
         return next_start
 
     async def delete(self, namespace: str, progress: Callable[[int], object] | None = None) -> int:
-        """Deletes the primitives of a namespace in the order of their names, several at a time. Returns how
-        many it has deleted; ``progress`` gets that number whenever a deletion has ended."""
+        """Deletes the primitives of a namespace in the order of their names, several at a time. Returns the
+        number of deleted primitives. ``progress`` is called with the running total after each deletion."""
         checked_namespace, driver, core = check_namespace(namespace), self._driver, self._driver.core
         in_flight: deque[tuple[Reference, Call, int]] = deque()
         catalog, deleted_count, load = Catalog(driver), 0, 0

@@ -11,21 +11,21 @@ from quorate.router.client.transacting import Transacting
 
 
 class Openers(TypedOpeners, Transacting):
-    """Returns handles without any communication; the first write creates the primitive. ``namespace``
-    defaults to the client's."""
+    """Provides the methods that return handles. They send no request: the first write creates the primitive.
+    Their ``namespace`` argument defaults to the client's namespace."""
 
     def __init__(self, namespace: str, port: ClientPort | None = None) -> None:
-        """``port`` executes the handles' calls; by default the client itself."""
+        """``port`` is the object that executes the handles' calls. It defaults to the client itself."""
         self._namespace: Final = namespace
         self._port: Final = port
 
     @property
     def namespace(self) -> str:
-        """The namespace of names that are given without one."""
+        """The default namespace, which is used when a handle is opened without ``namespace``."""
         return self._namespace
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
-        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        """Returns a handle of the type named ``type_name``. Raises ValueError for an unknown type."""
         try:
             handle_type: Any = handle_class(type_name)
         except KeyError:

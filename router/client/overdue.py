@@ -1,11 +1,12 @@
-"""Finds the requests that the cluster leaves unanswered, but not those that wait for other clients.
+"""Detects overdue requests: requests that the cluster fails to answer in time. A request that is only waiting
+for other clients is not overdue.
 
 A request is overdue after ``call_timeout`` seconds. But a request for a grant or a watch may be silent for
-hours on a healthy cluster. So the client *probes* their groups with a linearizable query, and such a request
-is overdue only if the probe is. Lease renewals would reveal an outage too slowly, and a client that only
-watches has no lease.
+hours on a healthy cluster. So the client *probes* the request's group with a linearizable query. Such a
+request is overdue only if its probe is overdue. Lease renewals cannot serve as probes: they would reveal an
+outage too slowly, and a client that only watches has no lease.
 
-Calls set no timers. The client polls all requests ten times in each ``call_timeout``.
+Calls set no timers. Instead, the client checks all requests ten times per ``call_timeout``.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ _PAUSE_SECONDS_MIN: Final = 0.01
 
 
 def check_call_timeout(timeout: Any) -> float | None:
-    """Returns a ``call_timeout`` in seconds, or None for None. Raises ValueError unless it is None, or finite
-    and above 0."""
+    """Validates a ``call_timeout`` and returns it in seconds. None is returned unchanged. Raises ValueError
+    if any other value is not a finite number above 0."""
     seconds: Any = to_seconds(timeout)
     is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
     if seconds is not None and not (is_number and 0 < seconds < math.inf):
@@ -41,7 +42,7 @@ class _Probe(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """One waiter's wait for a request or a watch."""
+    """The status of one caller that waits for a request or a watch."""
 
     waiter: Any
     awaited: Any
@@ -63,11 +64,11 @@ class Overdue:
         """A virtual time that advances by ``pause_s`` with each poll. The real clock would mislead after this
         process was paused, when answers may have arrived but are still unread."""
         self._wait_started: dict[tuple[object, object, bool], float] = {}
-        """When a waiter was first seen to wait for a request or a watch. The flag in the key says whether
-        other clients may delay the request: a long wait for them must not count once the request is sent
-        again."""
+        """The time at which each wait was first seen, by (waiter, request or watch, flag). The flag says
+        whether the request may be waiting for other clients. It is part of the key so that the timeout starts
+        over when a request is sent again after such a wait."""
         self._probes: dict[int, _Probe] = {}
-        """The last probe of each group that calls wait for."""
+        """The latest probe of each group, by group id. Only groups with waiting calls are included."""
 
     def look(self) -> list[Wait]:
         """Advances the time by ``pause_s``, sends any probes that are due, and returns the current waits."""
@@ -88,8 +89,8 @@ class Overdue:
         return waits
 
     def _iter_waits(self) -> Iterator[tuple[Collection[Any], object, list[int]]]:
-        """Yields each request or watch with the calls that wait for it, and with the slots to probe. There
-        are slots to probe only if other clients may delay the request or watch."""
+        """Yields (waiting calls, request or watch, slots to probe) for each request or watch that calls wait
+        for. The list of slots is empty unless the request or watch may be waiting for other clients."""
         requests, watches = self._driver.list_awaited()
         for request in requests:
             if request.waiters:

@@ -1,7 +1,8 @@
 """``Client.every``: hands each period of time to at most one program.
 
-A map keeps the periods that were handed out, as ranges of their numbers. Each program claims the period that
-its own clock shows. A rule such as "only later periods" would let one clock that runs ahead stop the job.
+Periods are numbered, and a map stores the numbers of the claimed periods as ranges. Each program claims the
+period that its own clock shows. Storing only the latest period would be simpler, but then one program whose
+clock runs ahead could stop the job for all others.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
     """Adds period ``number`` to ``ranges``, which are [first, last] pairs, and returns the sorted, merged
-    ranges. If there are more than ``RANGES_MAX``, the shortest gap is closed. Such a gap is a missed period,
-    or lies before the periods that a slightly wrong clock has claimed."""
+    ranges. If there are more than ``RANGES_MAX``, the two closest ranges are joined, so the periods between
+    them count as claimed. Usually those periods were missed, or were skipped by a program whose clock is
+    slightly wrong."""
     merged: list[list[int]] = []
     for first, last in sorted([*ranges, [number, number]]):
         if merged and first <= merged[-1][1] + 1:
@@ -57,9 +59,9 @@ class Periods(Items[datetime]):
         self._claims: Final = claims
         self._period_ms: Final = period_ms
         self._claim_id = os.urandom(8).hex()
-        """A random id by which this iterator recognizes its own claim if a cancellation or an outage has
-        hidden the outcome. Each claim gets a new id, since a clock that is set back shows the same period
-        again."""
+        """A random id that is stored with the next claim. If a cancellation or an outage hides the claim's
+        outcome, the iterator recognizes its claim by this id. Each claim gets a new id, because a clock that
+        is set back shows the same period again."""
         self._last_period: int | None = None
         """The last period that this iterator claimed, or found claimed by another program."""
         self._last_error_type: type[Exception] | None = None

@@ -37,8 +37,8 @@ async def run_in_thread(
     function's result is then dropped, and its error is logged. A function that has not begun never runs.
 
     ``on_cancel`` tells a running function to return early, for example ``stop.set`` of a ``threading.Event``.
-    The event loop calls it once, at the first cancellation. A lost lock cancels its block, too, but another
-    client may get that lock before the function returns.
+    The event loop calls it once, at the first cancellation. Losing a lock also cancels the lock's block. In
+    that case, another client may get the lock before the function returns.
 
     The thread is from the pool of asyncio or trio, and has a copy of the task's context variables.
     """
@@ -74,7 +74,8 @@ async def _wait_for(
     except (anyio.get_cancelled_exc_class(), KeyboardInterrupt) as error:
         if outcome.cancel():
             raise
-        # Raise it later: anyio would mistake any cancellation that is raised inside this clause for its own.
+        # Raise the cancellation later, outside this ``except`` clause. Inside the clause, anyio would treat
+        # any cancellation as one of its own.
         first_cancellation = error
     else:
         return outcome.result()

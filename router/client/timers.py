@@ -1,6 +1,7 @@
 """Runs the timers of many clients with one trio deadline.
 
-A deadline of its own would cost a client a cancel scope, an exception and a task switch at each expiry.
+If each client had its own deadline, it would pay for a cancel scope, an exception and a task switch at each
+expiry.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from quorate.router.interrupts import uninterrupted
 
 @uninterrupted
 class Timers:
-    """Calls functions when their timers expire by trio's clock, as long as a task is running :meth:`run`."""
+    """A set of timers that run on trio's clock. Each timer calls a function when it expires. Timers fire only
+    while a task is running :meth:`run`."""
 
     def __init__(self) -> None:
         self._heap: Final[list[tuple[float, int]]] = []

@@ -12,10 +12,9 @@ from quorate.router.client.openers import Openers
 
 
 class Together(Openers):
-    """Opens co-located primitives, so that :meth:`transact` can change them at once; see
-    :meth:`Client.together`.
+    """Opens co-located primitives, which :meth:`transact` can change atomically; see :meth:`Client.together`.
 
-    Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
+    Names are scoped to the key: ``client.together("shop 17").map("stock")`` is neither the map of another
     shop nor ``client.map("stock")``. These primitives have no partitions.
     """
 
@@ -23,10 +22,10 @@ class Together(Openers):
         super().__init__(opener.namespace if namespace is None else namespace)
         self._opener: Final = opener
         self.key: Final[str] = check_name(key, KEY_TERM)
-        """The key that the primitives share, in NFC."""
+        """The key that the primitives share, in Unicode normalization form NFC."""
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
-        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        """Returns a handle of the type named ``type_name``. Raises ValueError for an unknown type."""
         target_namespace = self._namespace if namespace is None else namespace
         return self._opener.open(
             type_name, make_full_name(self.key, name), namespace=target_namespace, **options

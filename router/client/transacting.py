@@ -26,7 +26,7 @@ class Transacting:
     """The part of a client that runs transactions, which change several primitives at once."""
 
     def _get_port(self) -> ClientPort:
-        """Returns the port that executes the calls."""
+        """Returns the :class:`ClientPort` that executes the calls of the transactions."""
         raise NotImplementedError
 
     async def atomically(
@@ -36,24 +36,25 @@ class Transacting:
         runs: int | None = None,
     ) -> A:
         """Runs ``function`` with a :class:`Transaction` and ``args``, and returns its result. The writes take
-        effect together, and only if nothing that the function has read has changed. Otherwise the function
+        effect together, and only if all data that the function has read is unchanged. Otherwise the function
         runs again, after a random pause that grows to half a second. So the function may run several times,
         and plain calls inside it are not part of the transaction.
 
         ``runs`` limits the number of runs. After the last run, the call raises ``Overloaded``, which names
         the key that kept changing. Nothing is written then, so a retry is safe.
 
-        The function's exception is raised here, and nothing is written. A run may read some entries before
-        another transaction, and some after it. Such a run is repeated, even if it raises or only reads. The
-        next run then gets these entries from one snapshot, so writers cannot starve a reader. If no snapshot
-        covers what the function reads, the call raises ``TooLarge`` after 30 such runs.
+        If the function raises, its exception propagates and nothing is written. A run may see inconsistent
+        data, if another transaction commits between two of its reads. Such a run is repeated, even if it
+        raises or only reads. The next run gets the same entries from one snapshot, so writers cannot starve a
+        reader. If the function's reads never fit in one snapshot, the call raises ``TooLarge`` after 30
+        inconsistent runs.
 
-        Raises ``NotApplied`` if a ``tx.step`` fails although the reads are still valid. Its ``index`` counts
-        the calls of ``tx.step`` from 0, and is -1 if the cluster has refused something else. After a
-        cancellation, ``SessionLost`` or ``OutcomeUnknown``, the writes may have taken effect, so the function
-        does not run again.
+        Raises ``NotApplied`` if a ``tx.step`` fails although the reads are still valid. The error's ``index``
+        says which call of ``tx.step`` failed, counting from 0. It is -1 if the cluster has refused something
+        other than a step. After a cancellation, ``SessionLost`` or ``OutcomeUnknown``, the writes may have
+        taken effect, so the function does not run again.
 
-        The function may use 64 keys, ranges and steps in all, in any primitives of one namespace. In all
+        The function may use a total of 64 keys, ranges and steps, in any primitives of one namespace. In all
         other respects, the rules of :meth:`transact` across groups apply. Needs feature level 15.
         """
         # Imported late: it loads the map and value types.
@@ -100,44 +101,44 @@ class Transacting:
         """Runs up to 64 calls atomically, all of them or none, and returns the result of each.
 
         A step is ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. Its
-        method belongs to a handle, a task or a grant, and must not wait for other clients. All primitives
-        have the same key of :meth:`Client.together`, or all steps use one primitive. If that primitive has
-        partitions, all steps name the same single key, which needs feature level 13.
+        method belongs to a handle, a task or a grant, and must not wait for other clients. Either all
+        primitives must be opened with the same :meth:`Client.together` key, or all steps must use one
+        primitive. If that one primitive has partitions, all steps must name the same single key, which needs
+        feature level 13.
 
         With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys,
-        in up to 64 slots. That takes a round trip for each slot and one more, and needs feature level 14.
+        in up to 64 slots. That takes one round trip for each slot, plus one, and needs feature level 14.
         Each slot then has its own revision and events.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
-        Each step sees what earlier steps changed. All changes have one revision. Missing primitives that
-        a step changes are created first, and stay even if no step takes effect. Below feature level 16,
-        missing primitives that a step only reads are created too. A watch gets its events in the order of the
-        steps.
+        Each step sees what earlier steps changed. All changes have one revision. If a step changes a
+        primitive that does not exist, the primitive is created first. It remains even if no step takes
+        effect. Below feature level 16, a primitive is also created if a step only reads it. A watch gets its
+        events in the order of the steps.
 
         Raises ``NotApplied`` if a step fails. Its subclass ``ConditionFailed`` means that a step's condition
         does not hold: ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of
         ``complete`` is lost. A read that finds nothing is not a failure. Raises ValueError, with the reason,
-        for a call that cannot be a step. If a method would raise an error although its step took effect, as
-        for a value that cannot be read, that error is its result.
+        for a call that cannot be a step. A step may take effect and still produce an error, for example if a
+        value cannot be decoded. That error is not raised, but returned as the step's result.
 
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
         locks, permits, tasks and elements that it took.
 
         Transactions need feature level 7. The arguments may have up to 1.5 MiB, and so may the results. All
-        steps together write at most 10,000 rows, and a step such as ``put_many`` takes as many items as one
-        command.
+        steps together write at most 10,000 rows, and a step such as ``put_many`` takes at most as many items
+        as fit in one command.
 
-        All reads show the state at the moment of the transaction. A read of more than 1,000 rows or 256 KiB
-        may get the rest afterwards, and fails if a write or a later step has made that impossible. A
-        transaction that only reads then raises ``TooLarge``. A transaction that writes has taken effect, so
-        ``TooLarge`` is the result of that step.
+        All reads show the state at the moment of the transaction. If a read returns more than 1,000 rows or
+        256 KiB, the client may fetch the rest after the transaction. That fetch can fail because of another
+        write or a later step. A read-only transaction then raises ``TooLarge``. A transaction that writes has
+        already taken effect, so ``TooLarge`` is the result of that step.
 
         From feature level 9 on, two kinds of large reads are complete even if a later step changes their
         primitive: ``get_many``, up to 64 KiB of keys, and ``get`` of a multimap, up to about 4,000 values.
-        Beyond that, no step takes effect. No step takes effect either if a key space's own ``transact``
-        examines more than 3,000
-        entries: call it by itself then.
+        If such a read is larger, no step takes effect. The same happens if a step is a key space's
+        ``transact`` and examines more than 3,000 entries. Make such a call outside the transaction.
         """
         return await _import_transact_call()(self._get_port(), steps, across_groups=across_groups).run()
 

@@ -1,4 +1,5 @@
-"""The client's watch, as handles use it: one task takes events, and sleeps while there are none."""
+"""Implements the watch that a client gives to handles. One task reads its events, and sleeps while there are
+none."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from quorate.router.session.watching.streams import SessionWatch
 from quorate.router.slots import slot_of_name
 
 _BATCH_MAX: Final = 64
-"""After this many events in a row, the watch lets other tasks run."""
+"""The maximum number of events that a watch delivers in a row before it lets other tasks run."""
 
 
 @uninterrupted
@@ -49,12 +50,12 @@ class ClientWatch:
         self._events_in_row = 0
         self._closed = False
         self._is_in_call = False
-        """Whether the current wait is part of a single call, which can be interrupted, and not of an ``async
-        for`` loop."""
+        """True if the current wait belongs to a single call, which can be interrupted. False if it belongs to
+        an ``async for`` loop."""
         self._interruption: Exception | None = None
         self._thread: Final = get_ident()
         self.waiters: set[Any] | None = None
-        """The blocking calls that depend on the task that is waiting for this watch; None while no task
+        """The blocking client's calls on whose behalf a task is waiting for this watch. None while no task
         waits."""
 
     def slots(self) -> list[int]:

@@ -20,8 +20,9 @@ SCALARS: Final = {
     "position": "string",
     "held": "int64",
 }
-"""The types of fields that are not messages, each with its type in Protocol Buffers. Keys and values are
-CBOR. Infinite seconds mean "never". ``held`` is the id of something that the session holds."""
+"""Maps each scalar field type to its type in Protocol Buffers. Keys and values are encoded as CBOR. In a
+``seconds`` field, infinity means "never". A ``held`` field has the id of a grant, such as a lock, that the
+session holds."""
 
 Label = Literal["one", "optional", "list", "dict"]
 """The cardinality of a field. A ``dict`` is encoded as a list of pairs."""
@@ -65,8 +66,8 @@ class Method(msgspec.Struct, omit_defaults=True):
     request: str
     response: str
     splits: str = ""
-    """The name of a list argument that clients may split across several calls, whose results they then add up
-    or concatenate. Empty if there is none."""
+    """The name of a list argument that a client may split across several calls. The client then adds up or
+    concatenates the results. Empty if the method has no such argument."""
     doc: str = ""
 
 
@@ -75,12 +76,13 @@ class Service(msgspec.Struct, omit_defaults=True):
 
     name: str
     target: str
-    """The message that says which object a call is for."""
+    """The name of the message that identifies the object, such as a map, on which the methods are called."""
     methods: list[Method]
     parent: str = ""
     opener: str = ""
-    """The method of the service ``parent`` that returns such an object without I/O. The target has the
-    fields of the parent's target, by name, and this method's arguments. Empty for grants and the client."""
+    """The method of the ``parent`` service that returns an object of this service, without I/O. This
+    service's target message has the fields of the parent's target, under the same names, plus the arguments
+    of that method. Empty for the services of grants and of the client."""
     doc: str = ""
 
     def path(self, method: Method) -> str:
@@ -94,8 +96,8 @@ class Schema(msgspec.Struct, omit_defaults=True):
     services: list[Service]
     messages: dict[str, Message]
     errors: dict[str, str]
-    """Maps each kind of error to the more general kind that it belongs to, or to an empty string if there is
-    none."""
+    """Maps each error kind to its parent kind, like a subclass to its base class. The value is an empty
+    string if the kind has no parent."""
     error_docs: dict[str, str] = {}
 
     def api_version(self) -> int:

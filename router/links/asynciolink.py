@@ -1,4 +1,4 @@
-"""A connection of a program on asyncio. Its bytes go through the event loop's own transport."""
+"""Connections for programs that run on asyncio. Their bytes go through the event loop's own transport."""
 
 from __future__ import annotations
 
@@ -37,8 +37,9 @@ class AsyncioLink(asyncio.Protocol):
         """A future that completes once the socket is closed."""
 
     def start(self, on_data: Callable[[bytes], None], on_ended: Callable[[str], None]) -> None:
-        """Calls ``on_data`` with all data from now on, and ``on_ended`` once, with the reason, when the other
-        end or the network has ended the connection. Neither may raise."""
+        """Sets the link's callbacks. ``on_data`` is called with all received data. ``on_ended`` is called
+        once, with the reason, when the other end or the network has ended the connection. Neither callback
+        may raise."""
         self._on_data, self._on_ended = on_data, on_ended
         early_data, self._early_data = self._early_data, []
         for data in early_data:

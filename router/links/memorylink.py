@@ -1,7 +1,7 @@
 """A connection between two ends in one process. It carries the same frames as a socket.
 
-Data sent by one end waits in the other end's inbox until a task receives it. An end that is watched passes
-the data to its callback at once. Both ends belong to tasks of one event loop.
+Data sent by one end waits in the other end's inbox until a task receives it. If :meth:`MemoryLink.watch` has
+set a callback, the callback gets the data at once. Both ends belong to tasks of one event loop.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class MemoryLink:
         return self._other._inbox_bytes
 
     def send(self, data: bytes) -> bool:
-        """Sends ``data``; never blocks. Returns False if the link is lost, and drops the data."""
+        """Sends ``data``; never blocks. If the link is lost, drops the data and returns False."""
         other = self._other
         if self._lost_reason is not None or self._finishing or other._lost_reason is not None:
             return False
@@ -101,8 +101,9 @@ class MemoryLink:
 
     def watch(self, take: Callable[[bytes], bool], on_end: Callable[[BaseException | None], object]) -> bool:
         """Passes incoming data to ``take``, like :meth:`receive_into` but without a task; see
-        :class:`~quorate.router.links.link.ByteLink`. ``take`` runs before the other end's :meth:`send`
-        returns, unless ``take`` itself has called that :meth:`send`.
+        :class:`~quorate.router.links.link.ByteLink`. ``take`` normally runs inside the other end's
+        :meth:`send`. It is never re-entered: data that is sent while ``take`` runs is delivered after
+        ``take`` returns.
         """
         self._watcher, self._on_end = take, on_end
         self._deliver_to_watcher()
@@ -170,8 +171,8 @@ class MemoryLink:
             await trio.lowlevel.wait_task_rescheduled(self._abort_drainer)
 
     def finish(self) -> None:
-        """Accepts no more data, and closes the connection once the other end has received everything, while
-        :meth:`run` runs. Never blocks."""
+        """Stops accepting data, and closes the connection once the other end has received everything. The
+        closing needs a task that is running :meth:`run`. Never blocks."""
         self._finishing = True
         self._other._wake_receiver()
         self._wake_runner()

@@ -28,15 +28,17 @@ _HANDSHAKE_RECORD: Final = b"\x16"
 
 
 class TlsTransfer:
-    """Reads and writes the bytes of one connection in TLS records. It keeps the contract of
-    :class:`~quorate.router.links.network.Transfer` with one addition: after :meth:`writev` has raised
-    ``BlockingIOError``, the next call must begin with the same data, which is encrypted already."""
+    """Reads and writes the bytes of one connection in TLS records. It implements
+    :class:`~quorate.router.links.network.Transfer` with one extra rule. After :meth:`writev` has raised
+    ``BlockingIOError``, the next call must begin with the same data, because that data is already
+    encrypted."""
 
     __slots__ = ("_records", "_transfer", "read", "session", "wait_writable", "writev")
 
     def __init__(self, session: TlsSession, transfer: Transfer) -> None:
-        """``transfer`` moves the encrypted bytes. The handshake is complete. Call :meth:`wait_readable`
-        before a poller watches the socket: data may have arrived with the end of the handshake."""
+        """``transfer`` reads and writes the encrypted bytes. The handshake of ``session`` must be complete.
+        Call :meth:`wait_readable` before a poller watches the socket: data may have arrived with the end of
+        the handshake."""
         self.session: Final = session
         self._transfer: Final = transfer
         self._records: Final = TlsRecords(session, transfer.writev, transfer.read)
@@ -92,8 +94,9 @@ async def handshake_tls(
 async def dial_secured(
     dial: Callable[[], Awaitable[S]], transfer: Transfer, credentials: Credentials | None, host: str
 ) -> tuple[S, Transfer]:
-    """Connects to ``host`` by ``dial``, with TLS if there are ``credentials``. Returns the stream, and the
-    ``Transfer`` through which a link reads and writes it. Raises ``OSError`` with a readable ``strerror``."""
+    """Connects to ``host`` by calling ``dial``, with TLS if there are ``credentials``. Returns the stream,
+    and the ``Transfer`` through which a link reads and writes it. Raises ``OSError`` with a readable
+    ``strerror``."""
     stream = await dial()
     if credentials is None:
         return stream, transfer
@@ -119,8 +122,9 @@ async def accept_secured(
 ) -> Transfer:
     """Performs the server's side of the TLS handshake within ``limit_s``. Returns the ``Transfer`` through
     which a link reads and writes the stream. ``check`` returns the reason to refuse a certificate, or None.
-    ``refused`` encodes such a reason as a frame for the other end. See :class:`TlsSession` for the last two
-    arguments. If the connection is refused or lost, closes it and raises ``OSError``."""
+    ``refused`` encodes such a reason as a frame for the other end. See :class:`TlsSession` for
+    ``accepts_tokens`` and ``is_for_etcd``. If the connection is refused or lost, closes it and raises
+    ``OSError``."""
     try:
         with trio.move_on_after(limit_s):
             first_byte = await stream.socket.recv(1, trio.socket.MSG_PEEK)

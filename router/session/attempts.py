@@ -1,7 +1,7 @@
 """The client's side of one attempt at a transaction across groups; see ``primitives/host/two_phase/``.
 
-The session runs the attempt, not the caller's task. So after a cancellation it still ends its reservations
-at once, and releases its grants, such as locks.
+The attempt runs in the session, and not in the caller's task. So even if the caller is cancelled, the attempt
+ends its reservations at once, and releases its grants, such as locks.
 
 The invariant: a FINISH carries the attempt's true outcome. The attempt is aborted only if its COMMIT was
 never sent, or was refused. If the outcome is unknown, the client sends no FINISH, and the nodes resolve it.
@@ -26,11 +26,12 @@ from quorate.router.session.waits import GroupWaits
 _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
 _DONE: Final = Answer(Code.OK, Revision(0), b"")
 CROWDED_MS: Final = 1000
-"""How long a slot counts as crowded after a caller gave up waiting there. It is also the longest pause before
-a new attempt in such a slot."""
+"""How long a slot counts as crowded after a caller gave up waiting in that slot. This is also the longest
+pause before a new attempt in a crowded slot."""
 PREPARE_WAIT_MAX_MS: Final = 1000
-"""How long an attempt that holds reservations waits for its next PREPARE. This time plus the leader's
-``STALE_US`` stays below ``DEADLINE_MS``, after which the reservations expire."""
+"""How long an attempt that already holds reservations may wait for the answer to its next PREPARE.
+Reservations expire after ``DEADLINE_MS``, so this time plus the leader's ``STALE_US`` must be less than
+that."""
 
 
 class State(Enum):
@@ -52,18 +53,19 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.FINISHING: (State.DONE,),
     State.DONE: (),
 }
-"""By state: the states that may follow."""
+"""Maps each state to the states that may follow it."""
 
 
 def _may_have_applied(call: Call) -> bool:
-    """Whether a command that has ended took effect, or may have."""
+    """Returns whether a finished command may have taken effect."""
     if call.answer is None or call.answer.code == Code.FORGOTTEN:
         return call.sends > 0
     return call.answer.code == Code.OK
 
 
 class CrowdedSlots:
-    """The slots in which a caller has just given up waiting. New attempts there begin after a random pause.
+    """Tracks the slots in which a caller has recently given up waiting. New attempts in those slots begin
+    after a random pause.
 
     If callers have equal timeouts, the first caller in a long queue is always about to time out, so no
     attempt would commit. The pauses shuffle the callers' order."""
@@ -72,15 +74,16 @@ class CrowdedSlots:
 
     def __init__(self) -> None:
         self._waits: Final[dict[int, tuple[int, int]]] = {}
-        """By slot: the start and end times of the longest recent wait that a caller gave up."""
+        """Maps each slot to the start and end times of its longest recent wait that ended with the caller
+        giving up."""
 
     def _recent_wait_ms(self, now_ms: int, slot: int) -> int:
         since_ms, until_ms = self._waits.get(slot, (0, 0))
         return until_ms - since_ms if now_ms < until_ms + CROWDED_MS else 0
 
     def note(self, slot: int, since_ms: int, now_ms: int) -> None:
-        """Records that a caller gave up waiting in ``slot``, unless a longer recent wait is already recorded.
-        Otherwise the timeouts that the pauses cause could prolong the pauses."""
+        """Records that a caller gave up waiting in ``slot``. Does nothing if a longer recent wait is already
+        recorded. Without that rule, the pauses could cause timeouts that in turn prolong the pauses."""
         if now_ms - since_ms >= self._recent_wait_ms(now_ms, slot):
             self._waits[slot] = since_ms, now_ms
 
@@ -92,9 +95,9 @@ class CrowdedSlots:
 
 
 class Coordinator:
-    """Runs one attempt at a transaction across groups, as a two-phase commit. Each share holds the steps for
-    one slot. All shares but the last are sent as PREPAREs; the last is the COMMIT, which decides the
-    outcome."""
+    """Runs one attempt at a transaction across groups, as a two-phase commit. The transaction is split into
+    *shares*, each with the steps for one slot. The shares are sent as PREPAREs, except for the last share.
+    That share is sent as the COMMIT, which decides the outcome."""
 
     __slots__ = (
         "_cleanup_call",
@@ -126,12 +129,13 @@ class Coordinator:
         self._shares: Final = shares
         self._withdraw: Final = withdraw
         self.call: Final = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.COMMIT, NO_ARGUMENTS, b"")
-        """The caller waits for this call, which is never sent."""
+        """A placeholder call that the caller waits for. It is never sent."""
         self.answers: Final[list[Answer]] = []
-        """The answer to each share, up to the first that is not OK. The code WITHDRAWN asks for a new
-        attempt."""
+        """The answers to the shares so far, ending with the first answer that is not OK. The code WITHDRAWN
+        means that the caller should start a new attempt."""
         self._ticket: list[int] = []
-        """The attempt's number, and the deciding slot's epoch and revision."""
+        """Three values that are sent with each command: the attempt's number, and the epoch and revision of
+        the slot that gets the COMMIT."""
         self._commands: Final[list[Call]] = []
         self._sent_ms = 0
         """When the last command in ``_commands`` was started."""
@@ -139,8 +143,8 @@ class Coordinator:
         """The FINISHes in progress, each with the index of its share."""
         self._pending_withdrawals = 0
         self._cleanup_call: Call | None = None
-        """After a cancellation: a call that finishes once the attempt has released all its reservations and
-        grants."""
+        """A call that finishes once the attempt has released all its reservations and grants. None unless the
+        attempt was cancelled or withdrawn."""
         self._error: Exception | None = None
         self._state = State.PREPARING
         self._outcome = Outcome.UNKNOWN
@@ -201,10 +205,10 @@ class Coordinator:
     def on_sending(self, now_ms: int, call: Call) -> None:
         """Aborts the attempt if it holds reservations and its next PREPARE has waited too long.
 
-        Otherwise the reservations would expire in a long queue, and the attempt would still take its turn.
-        Then every turn goes to an attempt that cannot commit, and the queue never gets shorter. A leader
-        sends back each PREPARE that has waited too long, so every such PREPARE is resent, and checked here,
-        before its turn."""
+        Otherwise the reservations would expire while the PREPARE waits in a long queue. The PREPARE would
+        still be served, although its attempt can no longer commit. If that happened to all attempts, the
+        queue would never get shorter. This method runs before each send. That is enough, because a leader
+        rejects a PREPARE that has waited too long, and the client then sends it again."""
         if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PREPARE_WAIT_MAX_MS:
             call.refusal = call.refusal or _TRY_AGAIN
 
@@ -292,8 +296,8 @@ class Coordinator:
                 self._acknowledge_answer(call)
 
     def _withdraw_grants(self) -> None:
-        """Withdraws each command that may have acquired a grant. A group applies a withdrawal only after
-        FINISH, so the attempt's outcome need not be known."""
+        """Withdraws each command that may have acquired a grant. This is safe even if the attempt's outcome
+        is unknown, because a group applies a withdrawal only after FINISH."""
         for index, call in enumerate(self._commands):
             withdrawal = self._withdraw(call) if call.is_kept and self._shares[index].grants else None
             if withdrawal is not None and not withdrawal.done:
@@ -331,8 +335,8 @@ class Coordinator:
             self._dispatcher.context.finish(call, _TRY_AGAIN)
             return
         call.refusal = _TRY_AGAIN  # Retries are now sent as CANCELs, whose answer reports the outcome.
-        # A deferred command may wait at the leader. Send a no-op after it, because only an overdue plain
-        # command triggers a retry.
+        # A deferred command may be waiting at the leader, and is never retried merely because it is slow. So
+        # send a plain no-op after it. If the no-op is overdue, that triggers a retry.
         if call.deferred:
             no_op = _new_no_op()
             no_op.slot = call.slot
@@ -344,9 +348,9 @@ class Coordinator:
 
 
 def restart_attempts(dispatcher: Dispatcher) -> None:
-    """Aborts the attempts whose next command is unsent, so that their callers start new attempts. A restore
-    or a recovery has dropped their reservations, so their COMMIT would apply only a part of the
-    transaction."""
+    """Aborts the attempts whose next command has not been sent yet, so that their callers start new attempts.
+    Call this after a restore or a recovery of the cluster. The attempts have then lost their reservations, so
+    a COMMIT would apply only a part of the transaction."""
     for call in dispatcher.commands():
         if isinstance(call.owner, Coordinator) and call.type == Type.CATALOG and call.queue is not None:
             call.queue.cancel(call)

@@ -1,4 +1,5 @@
-"""Users' requests to the catalogs: delete a primitive, look up or list names, make a transaction."""
+"""Starts users' requests to the groups' catalogs of names: deleting a primitive, looking up or listing names,
+and running a transaction."""
 
 from __future__ import annotations
 
@@ -27,9 +28,9 @@ class CatalogRequests:
         self._dispatcher: Final = dispatcher
 
     def delete(self, now_ms: int, ref: Reference, *, token: Any = None) -> Call:
-        """Starts deleting a primitive, and completes that even if the caller gives up. The answer comes when
-        the deletion is done: ``OK``, or the code ``CONDITION`` (nothing changed) if the primitive does not
-        exist or another call deletes it."""
+        """Starts deleting a primitive. The deletion continues even if the caller gives up. The answer is
+        ``OK`` once the deletion is done. It is ``CONDITION`` (nothing changed) if the primitive does not
+        exist, or if another call is already deleting it."""
         call = self._new_call(CallKind.COMMAND, CatalogOp.DELETE, [ref.namespace, ref.name, ref.type], token)
         call.name = (ref.namespace, ref.name)
         call.deferred = call.carry_on = True
@@ -63,8 +64,9 @@ class CatalogRequests:
         self, now_ms: int, namespace: str, name: str, *, token: Any = None, settings: bool = False
     ) -> Call:
         """Starts looking up a name in its catalog. The answer is the primitive's description (an encoded
-        ``Found``), or has the code ``CONDITION`` if the name does not exist. With ``settings``, the
-        description has the values that ``configure`` has set instead of the configuration at creation."""
+        ``Found``), or has the code ``CONDITION`` if the name does not exist. By default, the description has
+        the configuration with which the primitive was created. If ``settings`` is true, it has the values
+        that ``configure`` has set."""
         args: list[Any] = [namespace, name, True] if settings else [namespace, name]
         call = self._new_call(CallKind.QUERY, CatalogOp.LOOKUP, args, token)
         call.name = (namespace, name)
@@ -90,8 +92,8 @@ class CatalogRequests:
         return self._dispatcher.start(now_ms, call)
 
     def probe(self, now_ms: int, slot: int) -> Call:
-        """Starts a query that only a leader of the slot's group answers, and only with a quorum. The query
-        looks up an id that no primitive has, so it needs no permission."""
+        """Starts a query that tests whether the slot's group is available. Only a leader with a quorum
+        answers it. The query looks up an id that no primitive has, so it needs no permission."""
         call = self._new_call(CallKind.QUERY, CatalogOp.LOOKUP_ID, [INT_MAX], None)
         call.slot = SlotId(slot)
         return self._dispatcher.start(now_ms, call)

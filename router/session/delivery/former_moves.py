@@ -1,25 +1,28 @@
-"""How a client follows slots in a cluster below feature level 8, whose groups do not support JOIN.
+"""How a client handles slot moves in a cluster below feature level 8, whose groups do not support JOIN.
 
 Read ``joins.py`` first. In this module a *number* is always a session number, which a group gives to a
-registration. Commands have *sequences*.
+registration. The numbers of commands are called *sequences*. A *row* is the client's deduplication table in a
+slot.
 
-Without JOIN, the client identifies its row (its deduplication table) in a slot by the session number under
-which it began that row. After a move, the slot's commands continue under that number, and the client renews
-the row's lease separately: see :class:`MovedRegistration`. Once the slot is idle, the client lets the row
-expire, and uses its own registration with the target group.
+Without JOIN, the client identifies a row by the session number under which it created that row. After a move,
+the slot's commands continue under that number, and the client renews the row's lease separately: see
+:class:`MovedRegistration`. Once the slot is idle, the client lets the row expire, and uses its own
+registration with the target group.
 
-The trap is that a session number can occur twice in one slot: the slot returns to its first group, or two
-groups give out the same number. The client would begin at sequence 1 again. If the old row is still there,
-the group takes that command for a retry, and never applies it. So the client remembers the numbers that
-it has used in each slot. Before it reuses one, it sends a *probe*, a no-op with sequence 1:
+The difficulty is that a session number can occur twice in one slot. This happens if the slot returns to its
+first group, or if two groups give out the same number. The client would begin at sequence 1 again. If the old
+row is still there, the group takes that command for a retry, and never applies it. So the client remembers
+the numbers that it has used in each slot. Before it reuses a number, it sends a *probe*, a no-op with
+sequence 1. The answer decides what happens:
 
-- OK at a later revision than any old answer: the old row has expired. The commands follow from sequence 2.
-- An old revision, or ``FORGOTTEN``: the old row has answered. The client gives up the number, and so loses
-  its grants in the group. It registers again.
+- If it is OK, with a later revision than any old answer, the old row has expired. Commands then start at
+  sequence 2.
+- If it has an old revision, or is ``FORGOTTEN``, the old row still exists. The client gives up the number,
+  and so loses its grants in the group. It registers again.
 
-To make that rare, the client keeps a moved row alive while the source group still has grants under the same
-number; see :meth:`MovedRegistration.is_wanted`. ``tests/models/former_moved_lease.py`` has the rules for the
-lease.
+To make that loss rare, the client keeps a moved row alive while the source group still has grants under the
+same number; see :meth:`MovedRegistration.is_wanted`. ``tests/models/former_moved_lease.py`` has the rules for
+the lease.
 """
 
 from __future__ import annotations
@@ -43,20 +46,22 @@ from quorate.router.session.delivery.slot_commands import Pace
 from quorate.router.session.network.connections import Outgoing
 
 USED_NUMBERS_MAX: Final = 32
-"""The client remembers this many session numbers for a slot. Groups have long forgotten older ones."""
+"""The maximum number of session numbers that the client remembers for one slot. The deduplication tables of
+older numbers have long expired."""
 MOVED_SLOTS_KEPT_MAX: Final = 256
-"""If more than this many slots have moved into a group, the client stops renewing its leases in all the idle
-ones, because each costs time whenever the client sends to the group. It cannot keep only some of them, since
-the slots of one move share a lease."""
+"""A limit on the slots that have moved into one group. Above it, the client stops renewing its leases in all
+those slots that are idle. Each such lease costs time whenever the client sends to the group. The client
+cannot keep just some of them, since slots that moved together share a lease."""
 
 _READY: Final = RegistrationState.READY
 _LAPSED: Final = RegistrationState.LAPSED
 
 
 class ProbingRegistration(Registration):
-    """A registration that guards against reusing a session number in a slot, as can happen below feature
-    level 8 when slots move. It first checks that the slot's old deduplication table for that number has
-    expired, since the group would otherwise mistake new commands for retries."""
+    """A registration that guards against reusing a session number in a slot. Such reuse can happen below
+    feature level 8, when slots move. Before it reuses a number, the registration checks that the slot's old
+    deduplication table for that number has expired. Otherwise the group would mistake new commands for
+    retries."""
 
     __slots__ = ()
 
@@ -74,8 +79,8 @@ class ProbingRegistration(Registration):
         for slot, pipeline in self.active.items():
             if not pipeline.has_sequences and slot in used_numbers and self.number in used_numbers[slot]:
                 row = used_numbers[slot][self.number]
-                # A probe proves nothing if an old command may still wait in the slot, or arrive later. Only a
-                # higher epoch makes the group refuse delayed copies.
+                # A probe proves nothing if an old command may still be waiting in the slot, or may arrive
+                # later. The group refuses such delayed commands only once the slot has a higher epoch.
                 if row is None or row.epoch >= context.epoch(slot):
                     self.give_up_session_number()
                     return
@@ -127,8 +132,8 @@ class ProbingRegistration(Registration):
 
 
 class MovedRegistration(ProbingRegistration):
-    """A registration that covers only one slot that has moved to another group. It keeps the session number
-    from the old group, and renews a separate lease."""
+    """A registration for a single slot, which has moved to another group. The registration keeps the session
+    number from the old group, and renews a separate lease."""
 
     __slots__ = (
         "_is_confirmed",
@@ -148,26 +153,29 @@ class MovedRegistration(ProbingRegistration):
         group. This happens if both registrations have the same session number, and the session had no
         deduplication table in the slot when the slot moved."""
         self.barred_in: list[Registration] = []
-        """The client's own registrations that had the same session number as this registration when the slot
-        arrived in their group. If the slot brought a deduplication table along, that group permanently
-        refuses their commands in the slot."""
+        """The client's direct registrations that can no longer send commands to this slot. Each of them had
+        the same session number as this registration when the slot arrived in its group. If the slot arrived
+        with a deduplication table, that group permanently refuses their commands in the slot."""
         self.is_surplus = False
         """Whether to let this registration expire as soon as it is idle, because more than
         ``MOVED_SLOTS_KEPT_MAX`` slots have moved."""
         self._source: Registration | None = None
-        """The client's own registration in an earlier group of the slot, which has the same number."""
+        """The client's direct registration with a group that owned the slot earlier. This registration
+        inherited its session number from there."""
         self._wanted_until_ms = 0
         """Until this time, :meth:`is_wanted` returns True without checking whether ``_source`` still uses the
         session number."""
         self._is_confirmed = False
         """Whether the group has ever confirmed the lease, which proves that it knew this registration."""
         self._is_unknown = False
-        """Whether the group has turned out not to know this registration, although the lease is valid. Then
-        the session had no state in the slot when the slot moved, so none of the sent commands took effect."""
+        """Whether the group has reported that it does not know this registration, although the lease is
+        valid. This means that the session had no state in the slot when the slot moved. So none of the sent
+        commands took effect."""
 
     def inherit(self, now_ms: int, previous: Registration) -> None:
-        """Takes over a moved slot from ``previous``, the client's registration in the slot's old group: the
-        unfinished commands, the session number, and the lease as the old group last confirmed it."""
+        """Takes over a moved slot from ``previous``, the client's registration in the slot's old group. This
+        registration inherits the unfinished commands, the session number, and the lease as the old group last
+        confirmed it."""
         slot = self.slot
         self._source = previous
         if isinstance(previous, MovedRegistration):
@@ -193,11 +201,12 @@ class MovedRegistration(ProbingRegistration):
     def is_wanted(self, now_ms: int) -> bool:
         """Whether to keep renewing the client's lease in this moved slot, although the slot is idle.
 
-        The lease is kept for a while after the move, and then for as long as letting it expire could cost the
-        client its grants in a group where it is registered under the same session number. If the slot came to
-        that group with an abandoned deduplication table of that number, the client would have to register
-        again to use the slot. That concerns the slot's previous group until the table has expired, and the
-        groups of the registrations in ``barred_in`` even afterwards.
+        The lease is always kept for a while after the move. After that, it is kept only to protect the
+        client's grants in another group, where the client has the same session number. The slot might move to
+        that group with an abandoned deduplication table of that number. To use the slot, the client would
+        then have to register again, and would lose those grants. In the slot's previous group, this risk
+        lasts until the table has expired. In the groups of the registrations in ``barred_in``, it remains
+        even afterwards.
         """
         if now_ms < self._wanted_until_ms:
             return True
@@ -257,9 +266,9 @@ class MovedRegistration(ProbingRegistration):
                 pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0)
             )
             return
-        # The slot has no deduplication table under this session number, so the group refuses the other
-        # commands too. Commands of earlier epochs are refused everywhere. So the number counts as unused if
-        # the slot returns.
+        # The slot has no deduplication table under this session number, so the group will refuse the other
+        # commands too. Delayed commands from earlier epochs are refused by every group. So no command can
+        # ever apply under this number, and it counts as unused if the slot returns.
         pipeline.forget_requests()
         for sent_call in (*pipeline.plain.values(), *pipeline.deferred.values()):
             self._requeue_or_fail(pipeline, sent_call, is_unapplied=True)
@@ -273,8 +282,8 @@ def _holds_or_waits(registration: Registration) -> bool:
 
 
 class LegacyMoves:
-    """Follows slot moves below feature level 8. It holds the client's own registration with a group, and the
-    registrations that arrived in that group with moved slots."""
+    """Handles slot moves for one group, below feature level 8. Holds the client's own registration with the
+    group, and the registrations that arrived in the group with moved slots."""
 
     __slots__ = ("_context", "_pace", "moved_in", "own")
 
@@ -287,10 +296,9 @@ class LegacyMoves:
 
     @property
     def needs_own_registration(self) -> bool:
-        """Whether the client must stay registered with this group for the sake of a slot that moved here.
-        That is so if the slot has unfinished commands or grants under a session number from its old group
-        that happens to equal the client's number in this group. The group may then treat both registrations
-        as one."""
+        """Whether the client must stay registered with this group because of a slot that moved here. This is
+        true if the slot is in use, and its session number from the old group happens to equal the client's
+        number in this group. The group may then treat both registrations as one."""
         return any(moved.is_shared and moved.is_in_use for moved in self.moved_in.values())
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
@@ -304,8 +312,8 @@ class LegacyMoves:
 
     def take_over(self, now_ms: int, slot: int, previous: LegacyMoves) -> list[Call]:
         """Takes over the client's commands and lease for a slot that moved here from the group of
-        ``previous``. That is this group itself if the slot left and came back. Returns the commands that must
-        be routed and renumbered, or an empty list if they keep their sequence numbers."""
+        ``previous``. ``previous`` may be this object itself, if the slot left and came back. Returns the
+        commands that must be routed and renumbered, or an empty list if they keep their sequence numbers."""
         own_registration, moved_earlier = self.own, previous.moved_in.pop(slot, None)
         if moved_earlier is None and previous.own.state is not _READY and previous.own.state is not _LAPSED:
             # No command has a sequence number yet, so there is no deduplication table to follow.
@@ -327,9 +335,9 @@ class LegacyMoves:
         return []
 
     def end_shared(self) -> None:
-        """Abandons the registrations that came to this group with moved slots and have the same session
-        number as the client's direct registration here, if the group may treat them as that registration.
-        Call it when the direct registration ends, since they may end with it."""
+        """Abandons each moved slot's registration that the group may confuse with the client's direct
+        registration, because both have the same session number. Call this when the direct registration ends,
+        since the group may end both together."""
         for moved in self.moved_in.values():
             if moved.is_shared and moved.state is _READY:
                 moved.give_up_session_number()
@@ -344,8 +352,8 @@ class LegacyMoves:
                 moved.is_surplus = moved.is_surplus or are_too_many
                 if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
                     continue
-                # Under a session number that the slot already knows, the group would mistake new commands for
-                # retries.
+                # If the session number was already used in this slot, the group would mistake new commands
+                # for retries.
                 is_used = own_registration.number == moved.number or (
                     slot in used_numbers and own_registration.number in used_numbers[slot]
                 )

@@ -1,31 +1,35 @@
-"""Slots that have moved to a group, and why a command takes effect once when its slot moves.
+"""Resumes the client's commands in slots that have moved to another group. This text explains why a command
+takes effect only once, even if its slot moves.
 
 The client's *row* in a slot is its deduplication table there, together with its grants in that slot
 (``registrations.py``). Rows move together with the slot's data, and only one group serves a slot at a time
-(``primitives/host/moving/moves.py``). So the target knows each command that the source has applied. The
-client only has to find its row again, and keep its sequences:
+(``primitives/host/moving/moves.py``). So the slot's new group (the *target*) knows each command that the old
+group (the *source*) has applied. The client only has to find its row again, and keep its sequence numbers:
 
-1. A new shard map shows a higher epoch for the slot. Its pipeline comes here, and sends no commands. In the
-   target, the row has a lease that nothing renews. The client trusts that lease for as long as the source had
-   confirmed (``LeaseClock.successor``).
+1. A new shard map shows a higher epoch for the slot. The slot's pipeline (its command queue) passes to
+   :class:`Joins`, and stops sending. In the target, the row has a lease that is not renewed. The client
+   trusts that lease until the deadline that the source last confirmed (``LeaseClock.successor``).
 2. The client registers with the target, or renews its lease there.
-3. It sends a JOIN, which names the row by its *incarnation*. The row passes to the client's registration
-   (``primitives/host/moving/joining.py``).
+3. It sends a JOIN, which names the row by its id, the *incarnation*. The row passes to the client's
+   registration (``primitives/host/moving/joining.py``).
 4. That registration takes the pipeline, and repeats the unanswered commands with the same sequences.
 
-For example, the source applies sequence 7 and freezes the slot. The answer is lost, and 8 comes too late. The
-client repeats both after the JOIN. The target returns the stored answer of 7, and applies 8. A delayed copy
-of either names the old epoch, so every group refuses it (``primitives/host/commands.py``).
+For example, the source applies sequence 7 and freezes the slot. The answer is lost, and sequence 8 arrives
+after the freeze. The client repeats both commands after the JOIN. The target returns the stored answer of 7,
+and applies 8. A delayed copy of either command carries the old epoch, so every group refuses it
+(``primitives/host/commands.py``).
 
-The trap is a JOIN that finds no row. The target begins an empty one and answers OK, since it cannot tell
-whether the row has expired or never existed. Only the client can: while its lease for the slot holds, the
-row cannot have expired. So a missing row never existed, and no command was applied. Hence an OK counts only
-within that lease. Once the lease has expired, the grants are lost, and unanswered commands fail with
-``SessionLost`` instead of being repeated.
+The difficult case is a JOIN that finds no row. The target then creates an empty row and answers OK. It cannot
+tell whether an old row has expired, or whether the client never had a row. The client can tell the
+difference, because a row cannot expire while the client's lease for the slot is valid. If the row is missing
+during that time, none of the client's commands was applied, and repeating them is safe. So the client accepts
+an OK only while that lease is valid. Once the lease has expired, the grants are lost, and unanswered commands
+fail with ``SessionLost`` instead of being repeated.
 
-An idle slot sends no JOIN, and its row expires. If the client uses the slot later, a JOIN with a higher
-incarnation begins a new row, so that the new sequence 1 is not mistaken for a retry. None of this affects
-the client's other slots. ``tests/models/moved_lease.py`` shows that each rule for the lease is needed.
+The client sends no JOIN for an idle slot, so its row there expires. If the client uses the slot later, a JOIN
+with a higher incarnation begins a new row, so that the new sequence 1 is not mistaken for a retry. None of
+this affects the client's other slots. ``tests/models/moved_lease.py`` shows that each rule for the lease is
+needed.
 """
 
 from __future__ import annotations
@@ -46,28 +50,28 @@ from quorate.router.session.network.connections import Outgoing
 
 
 class _Join:
-    """The state of one JOIN: the request that asks a moved slot's new group to attach the client's
+    """The state of one JOIN request. A JOIN goes to the new group of a moved slot. It attaches the client's
     deduplication table and grants in that slot to the client's registration with that group."""
 
     __slots__ = ("clock", "number", "request")
 
     def __init__(self, clock: LeaseClock | None) -> None:
         self.clock: Final = clock
-        """The lease of the state that came with the slot; None if the JOIN is to start a new deduplication
-        table."""
+        """The lease of the client's state that moved here with the slot. None if the JOIN starts a new
+        deduplication table."""
         self.number = 0
-        """The session number in the last JOIN that was sent; 0 before the first. That registration may
-        already own the client's state in the slot."""
+        """The session number in the most recent JOIN that was sent, or 0 if none was sent. The registration
+        with that number may already own the client's state in the slot."""
         self.request: Call | None = None
-        """The last JOIN, or the END_SESSION of a client that closes."""
+        """The most recent JOIN request, or the END_SESSION request if the client is closing."""
 
 
 class Joins(SlotCommands):
-    """Holds back the client's commands for slots that have moved to this group. For each slot in use it sends
-    a JOIN request, which attaches the client's deduplication table and grants in the slot to ``own``, the
+    """Holds back the client's commands for slots that have moved to this group. For each slot in use, it
+    sends a JOIN request. The JOIN attaches the client's deduplication table and grants in the slot to the
     client's registration with the group. That registration then takes the commands over.
 
-    The slots in ``active`` have a request to send.
+    ``active`` lists the slots that have a request to send.
     """
 
     __slots__ = ("_is_closing", "_joins", "_registration", "check_ms")
@@ -129,8 +133,8 @@ class Joins(SlotCommands):
 
     def _begin_new_table(self, pipeline: Pipeline, number: int = 0) -> None:
         """Queues a JOIN request that makes the group start an empty deduplication table for the client in a
-        moved slot. Gives ``pipeline``, the slot's command queue, a new id (incarnation) for that table.
-        ``number`` is the session number under which an earlier JOIN for the slot was sent, or 0."""
+        moved slot. ``pipeline`` is the slot's command queue, and gets a new id (incarnation) for that table.
+        ``number`` is the session number of an earlier JOIN for the slot, or 0 if none was sent."""
         pipeline.incarnation = self._context.next_incarnation()
         self._add_slot(pipeline, None, number)
 
@@ -168,9 +172,10 @@ class Joins(SlotCommands):
     def _lose(self, slot: int) -> None:
         """Gives up the client's grants and unanswered commands in a moved slot.
 
-        The client may already have asked the new group to attach these grants to its current registration,
-        whose keepalives would then keep them alive forever. In that case, or if unsent commands wait, this
-        queues a request (JOIN) that discards the old grants and starts an empty deduplication table.
+        An earlier JOIN may already have attached these grants to the client's current registration.
+        Keepalives would then keep them alive forever. In that case, this method queues a new JOIN, which
+        discards the old grants and starts an empty deduplication table. It also does so if unsent commands
+        are waiting.
         """
         number = self._joins[slot].number
         pipeline = self._drop(slot)
@@ -180,15 +185,14 @@ class Joins(SlotCommands):
             self._begin_new_table(pipeline)
 
     def lose_all(self) -> list[Call]:
-        """Gives up the client's grants and sent commands in all slots that have moved to this group and
-        are not yet covered by its registration here, because the session ends. Returns the commands that
-        were still waiting, to be sent under the next registration."""
+        """Gives up the client's grants and sent commands in all slots that still wait for a JOIN. Call this
+        when the session ends. Returns the unsent commands, which can be sent under the next registration."""
         return [call for slot in list(self._joins) for call in self._drop(slot).waiting.drain()]
 
     def leave(self) -> bool:
-        """Asks the group to release the client's grants in the slots that have moved here and are not yet
-        covered by its registration, because the client closes. Ending the registration would not release
-        them. Returns True once all these requests are answered."""
+        """Asks the group to release the client's grants in all slots that still wait for a JOIN. Call this
+        when the client closes, because ending the registration would not release those grants. Returns True
+        once all these requests are answered."""
         self._is_closing = True
         for slot, join in list(self._joins.items()):
             if join.request is not None and join.request.kind == CallKind.END_SESSION:
@@ -211,21 +215,19 @@ class Joins(SlotCommands):
     # --- Time ---------------------------------------------------------------------------------------
 
     def _is_orphan(self, join: _Join) -> bool:
-        """Whether the client's grants in a moved slot must count as lost, because they may have ended with a
-        registration. That is so if the client has asked the slot's new group to attach them to its
-        registration there (the request ``join``), and that registration has since ended."""
+        """Returns whether the JOIN was sent under a registration that has since ended. The client's grants in
+        the slot must then count as lost, because they may have ended with that registration."""
         return join.number != 0 and not self._registration.uses(join.number)
 
     def _is_lost(self, now_ms: int, join: _Join) -> bool:
         return self._is_orphan(join) or (join.clock is not None and not join.clock.is_alive(now_ms))
 
     def check(self, now_ms: int) -> None:
-        """Checks the slots that have moved to this group and are not yet covered by the client's registration
-        here. If a slot's lease from its old group has expired, the client gives up its grants there.
+        """Checks the moved slots that still wait for a JOIN. If a slot's lease from its old group has
+        expired, the client gives up its grants in that slot.
 
-        A slot may also have seemed idle at the move, because a caller had not yet received a lock or other
-        grant that it had won. For such a slot, this queues the request (JOIN) that attaches the grant to the
-        registration.
+        A slot may have looked idle when it moved, because a grant, such as a lock, was still on its way to
+        the caller. This method queues a JOIN for such a slot, to attach the grant to the registration.
         """
         if now_ms < self.check_ms:
             return
@@ -262,10 +264,10 @@ class Joins(SlotCommands):
         return bool(self.active) and not self._is_closing
 
     def hold_back_unjoined(self) -> None:
-        """Holds back the commands of each slot in which the client is about to number commands from 1 again,
-        if the slot has moved since the client first used it. Queues a request (JOIN) for an empty
-        deduplication table there first. An old table would make the group mistake the new commands for
-        retries."""
+        """Holds back commands that need a JOIN first. That is the case if the client is about to restart its
+        sequence numbers in a slot at 1, and the slot has moved since the client first used it. The queued
+        JOIN asks for an empty deduplication table. With the old table, the group would mistake the new
+        commands for retries."""
         registration = self._registration
         for slot, pipeline in list(registration.active.items()):
             if not pipeline.incarnation and registration.is_ready and self._context.must_join(slot):
@@ -273,8 +275,9 @@ class Joins(SlotCommands):
                 self._begin_new_table(registration.pipelines.pop(slot))
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> None:
-        """Adds to ``outgoing``, a connection's send buffer, the requests that attach moved slots to the
-        client's registration, or that release their grants when the client closes."""
+        """Adds the pending requests for moved slots to ``outgoing``, a connection's send buffer. A JOIN
+        attaches a slot to the client's registration. An END_SESSION releases a slot's grants when the client
+        closes."""
         registration = self._registration
         for slot in list(self.active):
             join = self._joins[slot]
