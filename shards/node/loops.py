@@ -2,10 +2,10 @@
 
 Both sleep until a packet arrives, until :meth:`Loop.wake` is called, or until the time that the last round
 asked for. They then collect everything that has arrived, so that one round handles it all. They poll all
-sockets of the node themselves, so a packet costs no other task's wake-up.
+sockets of the node themselves, so no other task has to wake up for a packet.
 
-One pass of trio's event loop costs as much as a small round. :class:`TrioLoop` pays that for each round.
-:class:`GuestLoop` does not, but it blocks its thread, so it needs trio in guest mode (``hosting.py``).
+One pass of trio's event loop costs as much as a small round. :class:`TrioLoop` pays that cost for each round.
+:class:`GuestLoop` avoids the cost, but it blocks its thread, so it needs trio in guest mode (``hosting.py``).
 """
 
 from __future__ import annotations
@@ -26,11 +26,12 @@ from quorate.shards.runtime.process.faults import ErrorBoundary
 from quorate.shards.runtime.process.round_pacing import RoundPacer
 
 HOLD_MS: Final = 5
-"""While a sync runs, the next round waits for its end, at most this long. Entries that arrive meanwhile have
-to wait for the next sync anyway; one round for each sync, instead of one for each packet, saves CPU time."""
+"""The longest time that the next round waits for a running disk sync to finish. Entries that arrive meanwhile
+have to wait for the next sync anyway. Running one round per sync, instead of one per packet, saves CPU
+time."""
 DEADLINE_SLACK_S: Final = 0.001
-"""A sleep keeps the existing deadline if that is within this distance of the wanted one. Moving a deadline
-costs more than the rest of a sleep."""
+"""A sleep reuses the timer's existing deadline if that deadline is within this many seconds of the desired
+deadline. Moving the deadline costs more CPU time than the rest of the sleep call."""
 
 Step = Callable[[], tuple[int, bool]]
 """Runs a round. Returns the longest time in ms to sleep until the next round, and whether that sleep is
@@ -47,7 +48,7 @@ class Loop(ABC):
     def __init__(self) -> None:
         self._is_woken = False
         self._is_running = False
-        """Whether control is currently in this loop, rather than in one of trio's other tasks."""
+        """Whether this loop's own code is executing right now, rather than one of trio's other tasks."""
         self._callbacks: dict[Callable[[], object], None] = {}
         """The callbacks that :meth:`call_soon` has queued, as an ordered set."""
 
@@ -68,7 +69,8 @@ class Loop(ABC):
         in this process, this avoids extra iterations of trio's event loop. A callback that is already queued
         runs once.
 
-        Returns False, and queues nothing, if another task is running. That task can wake others instead.
+        Returns False, and queues nothing, if it is called from a task other than the driver. Such a caller
+        can wake another task to do the work.
         """
         if self._is_running:
             self._callbacks[work] = None
@@ -90,8 +92,8 @@ class TrioLoop(Loop):
         super().__init__()
         self._poller: Final = poller
         self._awaits_input = False
-        """Whether the task is in a sleep that input or :meth:`wake` may end, as opposed to one that waits for
-        a disk sync."""
+        """Whether the task is in a sleep that input or :meth:`wake` can interrupt. It is False while the task
+        waits for a disk sync."""
 
     def wake(self) -> None:
         self._is_woken = True
@@ -102,8 +104,8 @@ class TrioLoop(Loop):
     async def run(self, step: Step) -> NoReturn:
         try:
             while True:
-                # Sleeps share a cancel scope, whose deadline moves, until one of them reaches it. A scope for
-                # each sleep would cost far more.
+                # Consecutive sleeps share one cancel scope and move its deadline. A new scope is created only
+                # after a sleep has reached the deadline. Creating a scope for each sleep would cost far more.
                 with trio.CancelScope() as timer:
                     while True:
                         self._is_running = True
@@ -131,7 +133,7 @@ class TrioLoop(Loop):
 
 
 class Blocker:
-    """The clock of a :class:`GuestLoop`, and the calls in which it blocks. Tests replace it."""
+    """The clock and the blocking calls that a :class:`GuestLoop` uses. Tests replace this class."""
 
     def __init__(self, poller: SystemPoller) -> None:
         self.now: Final = time.monotonic
@@ -190,8 +192,9 @@ class GuestLoop(Loop):
             self._is_running = False
 
     def _pace(self, began: float, ended: float) -> bool:
-        """Sleeps after a round that ran from ``began`` to ``ended``, so that more input gathers for the next
-        one. Returns False, without sleeping, if rounds are not being paced."""
+        """Sleeps after a round that ran from ``began`` to ``ended``, so that more input accumulates for the
+        next round. Returns False, without sleeping, if the pacer currently asks for no interval between
+        rounds."""
         interval_s = 0.0 if self._pacer is None else self._pacer.interval_s(ended)
         left_s = interval_s - (ended - began)
         if left_s > 0:

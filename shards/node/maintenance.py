@@ -46,16 +46,18 @@ REMIND_S: Final = 86_400.0
 AUDIT_S: Final = 1.0
 EXPIRY_S: Final = 1.0
 QUOTAS_S: Final = 5.0
-"""How often the node checks whether the cluster has a quota, until it has one."""
+"""Seconds between checks for a configured quota. The checks stop once the cluster has any quota."""
 SPACE_S: Final = 0.25
-"""How often the node checks the disk's free space while it is low."""
+"""Seconds between checks of the disk's free space while space is low."""
 SPACE_IDLE_S: Final = 1.0
-"""How often the node checks the free space while there is plenty. An idle node should seldom wake up."""
+"""Seconds between checks of the disk's free space while space is plentiful. The interval is longer so that an
+idle node seldom wakes up."""
 PROBE_MS: Final = 1000
 """The node writes to a disk that has been idle for this long. Otherwise an idle node would not notice that
 its disk hangs."""
 HAND_OVER_PATIENCE_S: Final = 5.0
-"""How long a node with a full disk lets clients wait, while other nodes may take over its groups."""
+"""How long a node with a full disk makes clients wait before it refuses their writes. The delay gives other
+nodes time to take over its groups."""
 
 
 def list_jobs(
@@ -124,8 +126,8 @@ async def watch_space(space: DiskSpace, engine: Engine, loop: Loop) -> None:
 
 
 async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
-    """Waits until a namespace has a quota, and then counts the usage of namespaces. The code for that is
-    imported only then."""
+    """Waits until any namespace has a quota, and then starts to count the usage of namespaces. The counting
+    code is not imported before that."""
     engine, store = parts.engine, parts.resources.storage.store
     while True:
         await trio.sleep(QUOTAS_S)
@@ -145,8 +147,9 @@ async def count_quotas(parts: Parts, gateways: Sequence[GatewayUse]) -> None:
 
 
 async def log_expired_tokens(cluster: ClusterAccess) -> None:
-    """Logs each token when it expires, on the node that leads group 0. Each node refuses an expired token by
-    its own clock. No node deletes it: if the clock was wrong, the token is valid again once that is fixed."""
+    """Logs each token when it expires, if this node leads group 0. Each node decides by its own clock whether
+    a token has expired. No node deletes an expired token, so a token that expired because of a wrong clock is
+    valid again once the clock is fixed."""
     last_s = time.time()
     while True:
         await trio.sleep(EXPIRY_S)
@@ -166,8 +169,9 @@ async def flush_audit_counts(audit: AuditFile) -> None:
 
 
 def _reload_certificates(credentials: Credentials, ports: Sequence[Gate | Mux]) -> tuple[bool, str]:
-    """Reloads changed certificate files. Returns whether new files are now in use, and the reason if the
-    files on disk are refused. A revocation takes effect even if the node's own new certificate is refused."""
+    """Reloads the certificate files if they have changed. Returns a pair: whether new files are now in use,
+    and the reason for refusing the files on disk (empty if they are accepted). A revocation takes effect even
+    if the node's own new certificate is refused."""
     previously_revoked = credentials.revoked
     try:
         return credentials.refresh(), credentials.fault
@@ -196,8 +200,8 @@ async def watch_certificates(
             log.info("certificates reloaded")
         if is_new or fault != previous_fault:
             remind_at = trio.current_time()
-        # Report a fault only when it is seen twice in a row, since some of the files may still be being
-        # copied.
+        # Report a fault only when it is seen twice in a row, since a copy of the files may still be in
+        # progress.
         is_settled, previous_fault = fault in ("", previous_fault), fault
         if is_settled and trio.current_time() >= remind_at:
             remind_at += REMIND_S
@@ -206,8 +210,8 @@ async def watch_certificates(
 
 
 def _report_certificates(files: Tls, hosts: Sequence[str], fault: str, state: CertificateState) -> None:
-    """Updates and logs the warnings. While new files have a ``fault``, ``state`` describes the previous
-    files, which stay in use."""
+    """Updates the certificate warnings in ``state``, and logs them. If ``fault`` is not empty, the new files
+    were refused. The previous files then stay in use, and ``state`` continues to describe them."""
     if not fault:
         try:
             ends = read_certificate_expiries(files)

@@ -1,8 +1,9 @@
 """Counts what one namespace uses in the whole cluster, for ``quotas.py``.
 
-A part that cannot be counted now keeps its last count: the names and keys in a group that is down, or the
-bytes that a new leader has yet to read. So an outage neither lifts a quota nor hides the growth elsewhere.
-The last counts are only in the memory of the node that leads group 0. Without them, a sum is a lower bound.
+Sometimes a part of the namespace cannot be counted. Examples are the names and keys in a group that is down,
+and the bytes that a new leader has not read yet. Such a part keeps its last count. So an outage neither lifts
+a quota nor hides the growth elsewhere. The last counts are only in the memory of the node that leads group 0.
+If a part has no last count, the total is only a lower bound.
 """
 
 from __future__ import annotations
@@ -32,17 +33,18 @@ from quorate.shards.replica.system.quotas import AGE, STALE, QuotaKind
 ANSWER_TIMEOUT_S: Final = 3.0
 """A group or a node that does not answer in this time counts as down."""
 RENEW_S: Final = 5.0
-"""How long to wait for the nodes to recount the partitions that have changed. After that, their previous
-counts are used."""
+"""How long to wait for the nodes to recount the partitions that have changed. After this timeout, the
+previous counts of those partitions are used."""
 RECOUNT_POLL_S: Final = 0.25
 SILENT_S: Final = 30.0
-"""A count is stale once a part of it has been missing for this long."""
+"""A namespace's count is stale once any part of the namespace has been impossible to count for this long."""
 RECOUNT_LAG_S_MAX: Final = 900.0
 """A count is stale once a changed partition has waited this long for its recount."""
 PARTITIONS_PER_REQUEST: Final = 4096
-"""The number of partitions in one request to a node, which then answers in a few milliseconds."""
+"""The maximum number of partitions in one request to a node. A node answers a request of this size in a few
+milliseconds."""
 PRIMITIVES_PER_REQUEST: Final = 4096
-"""The number of primitives in one request, which must fit into 64 KiB."""
+"""The maximum number of primitives in one request. The limit keeps a request within 64 KiB."""
 EXEMPT_TYPES: Final = frozenset(type_ for type_, machine in machines().items() if machine.IDLE_MS)
 """Primitive types that do not count against storage quotas, since the cluster removes them when they are
 idle."""
@@ -52,8 +54,8 @@ _SIZE_OPS: Final = {
     for op, operation in machine.OPERATIONS.queries.items()
     if operation.name == "SIZE"
 }
-"""The op code of each type's ``SIZE`` query. In all types with partitions, its answer begins with the number
-of entries."""
+"""Maps each primitive type to the op code of its ``SIZE`` query. For every partitioned type, the query's
+answer begins with the number of entries."""
 
 
 class Usage(NamedTuple):
@@ -66,7 +68,8 @@ class Usage(NamedTuple):
 
 
 class NamespaceCount:
-    """The last counts of a namespace's parts."""
+    """Counts the usage of one namespace, and remembers the last count of each part in case that part becomes
+    unreachable."""
 
     def __init__(self, namespace: str) -> None:
         self._namespace: Final = namespace
@@ -77,14 +80,14 @@ class NamespaceCount:
         """The number of keys, by primitive and partition."""
         self._bytes: dict[GroupId, int] = {}
         self._counted_groups: set[GroupId] = set()
-        """The groups for which ``_bytes`` has covered all partitions at least once."""
+        """The groups whose partitions have all been counted in ``_bytes`` at least once."""
         self._complete_at_s = trio.current_time()
         """The time of the last count that missed no part."""
         self._waited_s = 0
 
     def describe_age(self) -> dict[str, int]:
-        """Returns the age of the count in seconds under the key ``AGE``, and under ``STALE`` 1 if that is too
-        old, else 0."""
+        """Returns a dict with two keys. ``AGE`` is the age of the count in seconds. ``STALE`` is 1 if the
+        count is too old, and 0 otherwise."""
         silent_s = trio.current_time() - self._complete_at_s
         is_stale = silent_s > SILENT_S or self._waited_s > RECOUNT_LAG_S_MAX
         return {AGE: int(silent_s) + self._waited_s, STALE: int(is_stale)}
@@ -130,7 +133,7 @@ class NamespaceCount:
             totals = await _recount_stored_bytes(client, nodes, stored)
             has_all = totals["partitions"] == sum(max(1, one.partitions) for one in stored.values())
             self._note_bytes(totals, groups)
-            is_exact = has_all and not totals["uncounted"]  # Nodes of release 1.2 give only this sum.
+            is_exact = has_all and not totals["uncounted"]  # Nodes of release 1.2 report no bytes per group.
             usage.used[QuotaKind.BYTES] = totals[QuotaKind.BYTES] if is_exact else sum(self._bytes.values())
             if not is_listed or not (is_exact or groups <= self._counted_groups):
                 usage.incomplete.add(QuotaKind.BYTES)
@@ -204,8 +207,8 @@ async def _find_down_groups(client: Client, shard_map: ShardMap) -> set[GroupId]
 async def _cancel_on_outage(
     client: Client, shard_map: ShardMap, down: set[GroupId], count_scope: trio.CancelScope
 ) -> None:
-    """Cancels ``count_scope`` when a group outside ``down`` goes down, since the count would otherwise wait
-    forever."""
+    """Cancels ``count_scope`` when a group that is not in ``down`` stops answering. The count would otherwise
+    wait forever for that group."""
     while True:
         await trio.sleep(2 * RENEW_S)
         if not await _find_down_groups(client, shard_map) <= down:
@@ -214,7 +217,7 @@ async def _cancel_on_outage(
 
 async def _read_size(handle: Any) -> int:
     """Returns the number of entries or elements that a primitive stores."""
-    if isinstance(handle, WorkQueue):  # Its size leaves out the dead letters.
+    if isinstance(handle, WorkQueue):  # A work queue's size() leaves out the dead letters.
         stats = await handle.stats()
         return stats.ready + stats.delayed + stats.assigned + stats.dead
     return int(await handle.size()) if hasattr(handle, "size") else 0
@@ -236,7 +239,8 @@ async def _recount_stored_bytes(
 async def _ask_nodes(
     client: Client, nodes: Collection[NodeId], primitives: Mapping[PrimitiveId, ListingEntry], *, renew: bool
 ) -> Counter[str]:
-    """Adds up the nodes' answers about the groups that they lead; see ``StoredBytes.use``."""
+    """Asks each node for the usage of ``primitives`` in the groups that the node leads, and returns the
+    totals. See ``StoredBytes.use``."""
     totals, requests = Counter[str](), list(_encode_requests(primitives.items()))
     for node in nodes:
         node_totals = Counter[str]()

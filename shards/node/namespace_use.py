@@ -1,4 +1,5 @@
-"""Counts the usage of primitives in the groups that a node leads, when group 0's leader asks for quotas."""
+"""Counts the usage of primitives in the groups that this node leads. The leader of group 0 requests these
+counts to enforce quotas."""
 
 from __future__ import annotations
 
@@ -20,7 +21,8 @@ CACHE_S: Final = 0.2
 """How long the counts of waiting calls and watches are cached."""
 
 GatewayUse = Callable[[], tuple[PrimitiveId, int, int] | None]
-"""Returns the key space of an etcd endpoint, with the watches and the waiting calls of its clients."""
+"""A function that reports the usage of one etcd endpoint. It returns the id of the endpoint's key space, the
+number of watches, and the number of waiting calls."""
 
 
 class NamespaceUse:
@@ -34,7 +36,8 @@ class NamespaceUse:
         list_watched: Callable[[], Iterable[PrimitiveId]],
         gateways: Sequence[GatewayUse] = (),
     ) -> None:
-        """``list_watched`` returns the primitive of each watch that this node serves."""
+        """``list_watched`` returns one primitive id for each watch that this node serves: the id of the
+        watched primitive."""
         self._gateways: Final = gateways
         self._groups: Final = groups
         self._list_watched: Final = list_watched
@@ -44,8 +47,9 @@ class NamespaceUse:
         self._counted_s = float("-inf")
 
     def measure(self, primitives: bytes, renew: bool) -> dict[str, int]:
-        """Returns the total usage of some primitives at this node, by kind. ``primitives`` has one
-        :data:`PRIMITIVE` row for each. :meth:`StoredBytes.use` explains ``renew`` and the other keys."""
+        """Returns the total usage of the given primitives at this node, by kind. ``primitives`` contains one
+        packed :data:`PRIMITIVE` struct per primitive. :meth:`StoredBytes.use` explains ``renew`` and the
+        other keys of the result."""
         now = trio.current_time()
         if now >= self._counted_s + CACHE_S:
             self._counted_s = now

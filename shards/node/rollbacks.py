@@ -1,9 +1,10 @@
-"""Detects a database that was rolled back, from a client that has seen later revisions.
+"""Detects that the database was rolled back. The evidence is a client that has seen later revisions than the
+database has.
 
-A database that was reset to a snapshot of its disk looks like one that has only crashed. If no process has
-survived either, only clients know. A client that reconnects names the revisions that it has seen. A node
-starts from all writes that earlier nodes have acknowledged, so its groups must have reached those revisions
-once it has caught up.
+A database that was reset to a snapshot of its disk looks like a database that has only crashed. If no Quorate
+process has survived the reset, only clients can know about the lost writes. A client that reconnects reports
+the revisions that it has seen. A node starts from all writes that earlier nodes have acknowledged, so its
+groups must have reached those revisions once it has caught up.
 """
 
 from __future__ import annotations
@@ -28,10 +29,12 @@ class RollbackDetector:
         self._engine: Final = engine
         self._on_rollback: Final = on_rollback
         self._initial_revisions: dict[int, int] | None = None
-        """The revision of each group at the moment when the node had caught up; None until then."""
+        """The revision of each group at the moment when the node finished catching up. None until the node
+        has caught up."""
 
     def refusal(self, hello: Hello) -> str:
-        """Returns the reason why the node must not serve this client now, or ``""`` if it may."""
+        """Returns the reason why the node must not serve this client now. Returns ``""`` if the node may
+        serve the client."""
         engine, seen = self._engine, hello.seen
         groups, shard_map = engine.groups, engine.shard_map
         if (

@@ -22,7 +22,8 @@ _NAMES_SHOWN: Final = 5
 
 class SelfDescription:
     """Implements :class:`~quorate.shards.replica.interfaces.surroundings.Process`. The engine needs this
-    object before the node's other parts exist, so it describes those only after :meth:`begin`."""
+    object before the node's other parts exist, so this object can describe those parts only after
+    :meth:`begin`."""
 
     def __init__(self, config: NodeConfig, usage: Usage) -> None:
         self._config: Final = config
@@ -36,7 +37,8 @@ class SelfDescription:
         self._node = node
 
     def set_usage_counter(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:
-        """Answers :meth:`use_of` with ``count`` from now on. Called once the cluster has a quota."""
+        """Makes :meth:`use_of` delegate to ``count`` from now on. This method is called once the cluster has
+        a quota."""
         self._count = count
 
     def usage(self, groups: int) -> ResourceUse | None:
@@ -53,7 +55,7 @@ class SelfDescription:
         return self._usage.queued_ms()
 
     def report(self) -> dict[str, Any]:
-        """Returns the node's part of a support bundle."""
+        """Returns this node's section of a support bundle, the diagnostic report about a whole cluster."""
         return {} if self._node is None else build_report(self._config, self._node)
 
     def condition(self) -> NodeCondition:
@@ -67,20 +69,22 @@ class SelfDescription:
         return None if database is None else database.describe()
 
     def wall_s(self) -> float:
-        """Returns the Unix time in seconds, by which the gate expires tokens."""
+        """Returns the Unix time in seconds. The node's access checks use this time to decide whether a token
+        has expired."""
         return time.time()
 
     def refresh_database(self) -> None:
-        """Asks for the reports of the database's processes to be read again before the next sync ends."""
+        """Requests a fresh read of the status reports that the active and standby processes write to the
+        database. The read happens before the next sync ends."""
         if self._node is not None and self._node.database is not None:
             self._node.database.refresh_reports()
 
     def client(self, connection: int) -> str:
-        """Returns the name that a connection's client has given."""
+        """Returns the name that the client on ``connection`` gave when it connected."""
         return "" if self._node is None else self._node.clients.name_of(connection)
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """Measures how much of their namespace's quotas some primitives use at this node. See
+        """Measures the usage of the given primitives at this node, for their namespace's quotas. See
         :meth:`Process.use_of` for the arguments and the result."""
         return UNCOUNTED if self._count is None else self._count(primitives, renew)
 
@@ -93,13 +97,15 @@ def _dashboard_url(config: NodeConfig) -> str | None:
 
 
 def describe_wait(node: MeasuredNode, peers: Peers) -> str:
-    """Says what the node waits for, as in "nodes n2 and n3"; empty if it is ready."""
+    """Returns a phrase for what the node is waiting for, such as "nodes n2 and n3". Returns an empty string
+    if the node is ready."""
     engine, results = node.engine, run_node_checks(node)
     if engine.ready or is_ready(results):
         return "; ".join(
             f"the check `{check.name}` ({check.problem})"
             for check in results
-            # The supervisor of the processes reports their directories itself.
+            # Skip the check "processes": the supervisor of the node's processes reports problems with their
+            # directories itself.
             if check.problem and not check.is_serving and check.name != "processes"
         )
     absent = _format_node_names(peers.disconnected_names)

@@ -1,4 +1,5 @@
-"""Spans of the calls that a node serves. Imported only by nodes that trace."""
+"""Creates OpenTelemetry spans for the calls that a node serves. A node imports this module only if tracing is
+enabled."""
 
 from __future__ import annotations
 
@@ -14,8 +15,8 @@ from quorate.shards.replica.interfaces.effects import TracedCall
 from quorate.shards.replica.interfaces.surroundings import Clock
 
 CALLS_PER_SECOND_MAX: Final = 200
-"""The node creates spans for at most this many calls a second, since each takes a third of a millisecond.
-Further calls have only the client's spans."""
+"""The node creates spans for at most this many calls per second, since the spans of one call take a third of
+a millisecond to create. Calls beyond the limit have only the client's spans."""
 
 
 class SpanRecorder:

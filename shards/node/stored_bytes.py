@@ -1,7 +1,8 @@
 """Counts the bytes that partitions store, on the nodes that lead their groups.
 
-It reads the rows in the store, a slice at a time, and only those of partitions that have changed since their
-last count. It counts the current content, so a row of the history counts only if it holds a current value.
+The node reads a partition's rows from the store, a slice at a time. It reads only the partitions that have
+changed since their last count. Only the current content counts, so a row of the history counts only if it
+holds a current value.
 
 Each namespace has its own queue of partitions, and the queues take turns slice by slice. So a large namespace
 does not delay the count of a small one.
@@ -31,11 +32,12 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 from quorate.shards.replica.system.quotas import QuotaKind
 
 PAUSE_S: Final = 0.02
-"""Pause between two slices. So counting takes a few percent of a CPU."""
+"""The pause between reading two slices of rows. It limits counting to a few percent of a CPU."""
 SLICE_ROWS: Final = 500
 SLICE_BYTES: Final = 256 << 10
 RETENTION_S: Final = 600.0
-"""The node forgets a count if the leader of group 0 has not asked for it for this long."""
+"""The node forgets a partition's count if the leader of group 0 has not requested that count for this
+long."""
 _EVENTLESS_TABLES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(
         ("map", "sorted_map", "set", "sorted_set", "counter_map", "multimap", "list", "tree"), ()
@@ -44,8 +46,9 @@ _EVENTLESS_TABLES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(("kv", "etcd"), (LEASES,)),
     "log": (CONSUMERS,),
 }
-"""For each primitive type that can be large: its tables that can grow without a watch event. Its other rows
-are read again only after an event. A type that is missing here is read in full at each count."""
+"""Maps each primitive type that can be large to the tables that can grow without a watch event. Those tables
+are read at each count. The type's other rows are read again only after an event. A type that is missing here
+is read in full at each count."""
 
 
 class _Count(NamedTuple):
@@ -57,21 +60,22 @@ class _Count(NamedTuple):
     applied: int
     """The index of the last entry that was applied to that state."""
     events: bytes | None
-    """A fingerprint that shows whether the partition has changed: the totals of its history, which change
-    with each event, and then the sizes of the tables that grow without an event. None if the partition has no
-    such fingerprint."""
+    """A fingerprint that shows whether the partition has changed. It begins with the totals of the
+    partition's history, which change with each event. The sizes of the tables that can grow without an event
+    follow. None if the partition has no such fingerprint."""
     is_settled: bool
-    """Whether the size stays the same until the next event. A compacted key space still removes rows in
-    slices after its last event, so its size is settled only when two counts agree."""
+    """Whether the size stays the same until the next event. After a compaction, a key space keeps removing
+    rows in the background without any event. So the size of a key space is settled only when two counts
+    agree."""
 
 
 _CountQueue = dict[bytes, tuple[GroupId, float]]
-"""The partitions to count, in order, keyed by their ``layout.TARGET``. Each has its group and the time at
-which it became due."""
+"""The partitions to count, in order. The key is the partition's address, packed with ``layout.TARGET``. The
+value is the partition's group and the time at which the count became due."""
 
 
 class StoredBytes:
-    """Counts the partitions that the leader of group 0 asks for."""
+    """Counts the stored bytes of partitions, on request from the leader of group 0."""
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates
@@ -84,7 +88,8 @@ class StoredBytes:
         self._last_asked_s: Final[dict[bytes, float]] = {}
         """When the leader of group 0 last asked for each partition."""
         self._due: Final[dict[bytes, _CountQueue]] = {}
-        """For each partition that waits for a count, by its target: the queue in which it waits."""
+        """Maps each partition that waits for a count to the queue in which it waits. The key is the
+        partition's ``layout.TARGET``."""
         self._new_queues: list[_CountQueue] = []
         self._pause_lock: Final = trio.StrictFIFOLock()
         self._is_due = trio.Event()
@@ -93,16 +98,19 @@ class StoredBytes:
             type_: _EVENTLESS_TABLES.get(machine.NAME) for type_, machine in machines().items()
         }
         self._exempt_types: Final = {type_ for type_, machine in machines().items() if machine.IDLE_MS}
-        """Types that count for no quota, since the cluster removes them when they are idle."""
+        """The primitive types that do not count against any quota, since the cluster removes them when they
+        are idle."""
 
     def use(self, primitives: bytes, renew: bool) -> dict[str, int]:
-        """Adds up the last counts of some primitives. ``primitives`` has one :data:`PRIMITIVE` row for each.
-        With ``renew``, it also schedules a new count of the partitions that may have changed.
+        """Returns the total of the last byte counts of the given primitives. ``primitives`` contains one
+        packed :data:`PRIMITIVE` struct per primitive. With ``renew``, the method also schedules a new count
+        of the partitions that may have changed.
 
-        Besides the bytes, the result has ``partitions``, the number of their partitions in groups that this
-        node leads; ``uncounted``, how many of those have no count yet; ``due``, how many wait for a new
-        count; and ``waited_s``, the longest such wait. ``bytes G`` and ``uncounted G`` are the shares of the
-        group G. All are numbers, since the leader of group 0 may run a release that adds them up.
+        The result has further keys. ``partitions`` is the number of the primitives' partitions in groups that
+        this node leads. ``uncounted`` is how many of those partitions have no count yet. ``due`` is how many
+        are waiting for a new count, and ``waited_s`` is the longest such wait. ``bytes G`` and ``uncounted
+        G`` are the shares of the group G. All values must be numbers, since the leader of group 0 may run a
+        release that adds them up.
         """
         now, led_partitions = trio.current_time(), list(self._iter_led_partitions(primitives))
         if renew:
@@ -125,8 +133,8 @@ class StoredBytes:
 
     def _schedule(self, led_partitions: list[tuple[bytes, GroupId]], now: float) -> None:
         """Adds the partitions that may have changed to their namespace's queue. A request does not name its
-        namespace, so this uses the queue in which any of the partitions still waits, or else starts a new
-        queue."""
+        namespace. So if any of the partitions is already waiting in a queue, the method uses that queue.
+        Otherwise it starts a new queue."""
         existing_queue = next(
             (self._due[target] for target, _ in led_partitions if target in self._due), None
         )
@@ -142,7 +150,8 @@ class StoredBytes:
             self._is_due.set()
 
     def _iter_led_partitions(self, primitives: bytes) -> Iterator[tuple[bytes, GroupId]]:
-        """Yields the target and the group of each partition of ``primitives`` whose group this node leads."""
+        """Yields the partitions of ``primitives`` that are in groups that this node leads. Each item is a
+        pair of the partition's packed ``TARGET`` and its group."""
         shard_map, groups = self._cluster.shard_map, self._groups
         if shard_map is None:
             return
@@ -180,7 +189,7 @@ class StoredBytes:
 
     async def _pause(self) -> None:
         """Pauses between two slices, and lets each other queue read a slice. The pauses run one at a time, so
-        all queues together read no faster than a single one."""
+        all queues together read no faster than a single queue would."""
         async with self._pause_lock:
             await trio.sleep(PAUSE_S)
 
@@ -219,9 +228,9 @@ class StoredBytes:
 async def _sum_row_bytes(
     rows: StateView, prefix: bytes, pause: Callable[[], Awaitable[None]], *, live_only: bool = False
 ) -> int:
-    """Returns the total size of the rows under ``prefix``, not counting the prefix. With ``live_only``, the
-    rows are events, and only those that hold a current value count. It reads them newest first, since each
-    event names the one that it replaced."""
+    """Returns the total size of the rows under ``prefix``, not counting the prefix. Pass ``live_only`` if the
+    rows are history events, to count only the events that hold a current value. The function then reads the
+    newest event first, since each event names the older event that it replaced."""
     size = slice_rows = slice_bytes = 0
     replaced: set[bytes] = set()
     for key, row in rows.scan(prefix + b"\0", prefix_end(prefix), reverse=live_only):

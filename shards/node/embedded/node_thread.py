@@ -25,7 +25,7 @@ from quorate.shards.runtime.process.config import NodeConfig
 
 
 class NodeThread:
-    """One run of a node. Any thread may call its methods and wait for its futures."""
+    """Runs a node once, in a thread of its own. Any thread may call the methods and wait for the futures."""
 
     def __init__(self, config: NodeConfig) -> None:
         self._config: Final = config
@@ -41,8 +41,8 @@ class NodeThread:
         """Done once every local group has a leader and the node serves clients. Fails if the node ends before
         that."""
         self.ended: Final[Future[None]] = _new_uncancellable_future()
-        """Done once the node has ended and its store is closed. Has the error if the node could not start or
-        had to stop; see :func:`~quorate.shards.node.node.run_node`."""
+        """Done once the node has ended and its store is closed. If the node could not start or had to stop,
+        the future holds the error; see :func:`~quorate.shards.node.node.run_node`."""
 
     @property
     def is_alive(self) -> bool:
@@ -74,7 +74,7 @@ class NodeThread:
             self._call_soon(self._scope.cancel)
 
     def join(self) -> None:
-        """Waits for the end of the thread. Blocks."""
+        """Blocks until the node's thread has ended."""
         self._thread.join()
 
     def _call_soon(self, call: Callable[..., object], *arguments: Any) -> None:
@@ -126,7 +126,7 @@ class NodeThread:
         if self._node is None:
             connected.close()
             return
-        # A node that is stopping closes the socket, which tells the client.
+        # If the node is stopping, it closes the socket, so the client sees that the connection has ended.
         with suppress(ConnectionRefusedError):
             self._node.serve(connected)
 
@@ -144,8 +144,8 @@ _running_nodes: Final[WeakSet[NodeThread]] = WeakSet()
 
 @atexit.register
 def _stop_all() -> None:
-    """Stops the nodes of programs that end without leaving their blocks. Python would otherwise freeze the
-    threads while they use the store."""
+    """Stops the nodes that are still running when the program exits. Otherwise Python would freeze their
+    threads while those threads use the store."""
     nodes = tuple(_running_nodes)
     for node in nodes:
         node.stop()

@@ -1,2 +1,2 @@
-"""Changes stores without a running cluster: ``recovering.py`` after a quorum is lost for good, and
-``restoring.py`` from a backup."""
+"""Tools that change a node's store while no cluster runs. ``recovering.py`` recovers a cluster that has
+permanently lost its quorum. ``restoring.py`` restores a cluster from a backup."""

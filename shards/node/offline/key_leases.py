@@ -1,4 +1,5 @@
-"""Finds and revokes the leases of key spaces that may back locks, as in etcd's clients."""
+"""Finds and revokes the key-space leases that a client may be using to hold a lock. etcd's clients implement
+locks with such leases."""
 
 from __future__ import annotations
 
@@ -13,8 +14,8 @@ from quorate.primitives.types.kv.machine import KvMachine
 from quorate.shards.replica.interfaces.store import StateView, StoreDamaged
 
 TTL_MS_MAX: Final = 300_000
-"""A lease longer than this is assumed to expire data, not to back a lock. For example, Kubernetes keeps
-events for an hour."""
+"""A lease that is longer than this limit is assumed to be an expiry time for data, rather than the lease of a
+lock. For example, Kubernetes keeps events for an hour."""
 _TABLES: Final = {
     EtcdMachine.TYPE: (etcd_leases.LEASES, etcd_leases.ttl_ms_of, etcd_leases.revoke),
     KvMachine.TYPE: (kv_leases.LEASES, kv_leases.ttl_ms_of, kv_leases.revoke),
@@ -22,8 +23,8 @@ _TABLES: Final = {
 
 
 def _iter_leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float) -> Iterator[tuple[int, int]]:
-    """Yields the id and the time to live of each lease of a partition that lasts at most ``ttl_ms_max``. A
-    session's lease has a time to live of 0."""
+    """Yields the id and the time to live of a partition's leases. Skips leases whose time to live exceeds
+    ``ttl_ms_max``. A lease that belongs to a session has a time to live of 0."""
     if type_ in _TABLES:
         table, ttl_ms_of, _ = _TABLES[type_]
         for key, row in state.scan(prefix + bytes((table,)), prefix + bytes((table + 1,))):
@@ -32,8 +33,8 @@ def _iter_leases(state: StateView, type_: int, prefix: bytes, ttl_ms_max: float)
 
 
 def longest_ttl_ms(state: StateView, type_: int, prefix: bytes) -> int:
-    """Returns the longest time to live, up to ``TTL_MS_MAX``, among the leases of the partition whose rows
-    have this prefix; 0 if there is none."""
+    """Returns the longest time to live among a partition's leases, or 0 if there is no lease. Ignores leases
+    longer than ``TTL_MS_MAX``. ``prefix`` is the key prefix of the partition's rows."""
     return max([ttl_ms for _, ttl_ms in _iter_leases(state, type_, prefix, TTL_MS_MAX)], default=0)
 
 

@@ -1,4 +1,4 @@
-"""Finds the slots that a stored replica owns, and removes those that belong to another group."""
+"""Finds the slots that a stored replica owns, and removes the slots that belong to another group."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ from quorate.raftgroup.types import Entry, EntryKind
 from quorate.shards.replica.interfaces.store import StoreDamaged
 
 _DROP_MOVE_ID: Final = (1 << 63) - 1
-"""The id of the artificial move by which a group drops slots that belong to another group."""
+"""The id of an artificial slot move. A group applies this move to drop slots that belong to another group."""
 _ACTIVATED_EPOCH: Final = 1 << 32
-"""The epoch assumed for a slot that an unapplied entry activates. It is higher than any real one."""
+"""The epoch to assume for a slot if an unapplied log entry activates that slot. It is higher than any real
+epoch."""
 
 
 def slots_after(applier: Applier, entries: Iterable[Entry]) -> dict[int, int]:
-    """Returns the slots that a group owns after these entries, with their epochs. It does not apply the
-    entries, since that would write to the store."""
+    """Returns the slots that a group would own after applying ``entries``, each with its epoch. The function
+    does not really apply the entries, since that would write to the store."""
     slots = applier.slots.list_owned()
     frozen = {move: one.slots for move, one in applier.slots.frozen.items()}
     for record in _iter_move_records(entries):
@@ -76,7 +77,8 @@ def keep_only_slots(
 
 
 def apply_or_raise(applier: Applier, records: list[bytes]) -> None:
-    """Applies records that are in no log. Raises :class:`StoreDamaged` if one is refused."""
+    """Applies ``records`` directly, without writing them to a log. Raises :class:`StoreDamaged` if the group
+    refuses any record."""
     applied = applier.apply(encode_entry(applier.log_time_ms, records))
     for answer in applied.answers:
         if answer is not None and answer[0] != Code.OK:

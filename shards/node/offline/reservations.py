@@ -1,10 +1,13 @@
 """Ends the cross-group transactions that were in progress in a backup, or in the stores of surviving nodes.
 
-A reservation runs its steps if any group has a decision row for it, and is dropped otherwise. The groups of a
-backup are consistent with each other (``ops/backups/cuts.py``), so this rule applies all of a transaction or
-none of it. Surviving nodes have stopped at different moments, so a recovery may apply only part of one.
+A transaction leaves a reservation, which holds its steps, in each group that it touches. If any group has a
+decision row for the transaction, the transaction has committed and the steps are run. Otherwise the
+reservation is dropped. The groups of a backup are consistent with each other (``ops/backups/cuts.py``), so
+this rule applies all of a transaction or none of it. Surviving nodes have stopped at different moments, so a
+recovery may apply only part of a transaction.
 
-The decision rows stay, so an interrupted recovery can be repeated. The running cluster forgets them.
+The decision rows stay, so an interrupted recovery can be repeated. The cluster deletes them later, once it
+runs.
 """
 
 from __future__ import annotations
@@ -23,7 +26,8 @@ def find_committed_attempts(applier: Applier) -> set[bytes]:
 
 
 def settle(applier: Applier, committed: Container[bytes]) -> None:
-    """Ends all reservations and pauses of a group. Raises :class:`StoreDamaged`."""
+    """Ends all pauses of a group and all its reservations for cross-group transactions. Runs the reserved
+    steps of the attempts in ``committed``, and drops the other reservations. Raises :class:`StoreDamaged`."""
     records = [encode_node_record(NodeOp.RESUME, [token]) for token in applier.two_phase.pauses.tokens]
     records += [
         encode_node_record(NodeOp.FINISH_ALL, [slot, attempt in committed], attempt)
@@ -32,8 +36,8 @@ def settle(applier: Applier, committed: Container[bytes]) -> None:
     ]
     for move, frozen in applier.slots.frozen.items():
         # Thaw the move's slots to settle their reservations, then freeze them again so that the move
-        # continues. Either it copies the slots again, or its target already has them and settles them in the
-        # same way.
+        # continues. Either the move copies the slots again, or the target group already has the slots and
+        # settles their reservations in the same way.
         if not applier.reserved_slots.keys().isdisjoint(frozen.slots):
             thaw = Move(MoveStep.THAW, move, frozen.attempt, 0, b"")
             freeze = Move(MoveStep.FREEZE, move, frozen.attempt, 0, encode_slots(frozen.slots))

@@ -1,9 +1,9 @@
-"""Below feature level 16, the leader tries each conversion of a user's state machine before it logs the
-command that triggers it.
+"""Below feature level 16, the leader does a trial run before it logs a command that converts a user's state
+machine to a new version.
 
-A logged command that takes too much CPU time stops its state machine for good, since only some replicas may
-have finished it. One slow conversion would do that to every state machine of its class. A refusal loses
-nothing.
+A logged command that takes too much CPU time stops its state machine for good, since some replicas may have
+finished the command and others not. One slow conversion function would stop every state machine of its class
+in this way. Refusing the command instead loses no data.
 """
 
 from __future__ import annotations
@@ -23,20 +23,21 @@ _CONVERTING_OPS: Final = (Op.CALL, Op.UPGRADE, Op.RETRY)
 
 
 class Conversions:
-    """Does a trial run of each version conversion of one group's state machines, to refuse those that are too
-    slow."""
+    """Does a trial run whenever one of a group's state machines is to be converted to a new version. Refuses
+    conversions that are too slow."""
 
     __slots__ = ("_passed", "_revision")
 
     def __init__(self) -> None:
         self._passed: Final[set[tuple[PrimitiveId, int]]] = set()
         """The (state machine, version) pairs whose trial run passed at ``_revision``. They are cached because
-        many commands may arrive before the first is applied."""
+        many commands may arrive before the first of them is applied."""
         self._revision = 0
 
     def check(self, applier: Applier, request: Command | CommandBatch, running_version: int) -> None:
-        """Raises :class:`Refused` if ``request`` would convert the rows of the version ``running_version``
-        too slowly. Classes without ``version=`` pass, as in older releases."""
+        """Raises :class:`Refused` if ``request`` upgrades a state machine from ``running_version`` and the
+        conversion of its rows is too slow. A class without ``version=`` is not checked, as in older
+        releases."""
         if not running_version or request.op not in _CONVERTING_OPS:
             return
         for args in [request.args] if isinstance(request, Command) else request.args:

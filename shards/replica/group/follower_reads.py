@@ -1,13 +1,14 @@
-"""Reads that need not be linearizable. Any voter answers them, leading or not.
+"""Serves reads that need not be linearizable. Any voter can answer them, whether or not it is the leader.
 
 A sequential or causal query names a revision, and is answered once this replica has applied it. A stale query
 names the greatest age that its answer may have. For a stale query, a replica must prove how old its own state
 is. It asks the group's leader, which confirms with a ReadIndex round that it still leads, and returns its
 commit index. Once that index is applied here, the state is no older than the *beginning* of this exchange,
-however late the reply came. One exchange serves all queries that wait, and begins only when a query needs it.
+however late the reply came. One exchange serves all queries that wait, and an exchange begins only when a
+query needs one.
 
-No query waits long, and none has a timer: each engine round checks those that wait. A query that cannot be
-answered in time is refused, so that the client turns to the leader or another replica.
+No query waits long, and none has a timer: each engine round checks the waiting queries. A query that cannot
+be answered in time is refused, so that the client turns to the leader or another replica.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ WAIT_MS: Final = 300
 ROUND_MS: Final = 100
 """A replica asks the leader for its commit index again if it has had no reply for this long."""
 ROUNDS_MAX: Final = 4
-"""How many unanswered requests for the commit index a replica remembers. It ignores replies to older
-requests."""
+"""The maximum number of unanswered requests for the commit index that a replica remembers. The replica
+forgets older requests, and ignores their replies."""
 WAITING_MAX: Final = 8192
 UNPROVEN: Final = encode_answer(
     Code.UNAVAILABLE, 0, b"the replica could not prove in time that its state is as fresh as requested"
@@ -42,8 +43,8 @@ DRIFT_DIVISOR: Final = 50
 
 
 class ReadDecision(Enum):
-    """Whether a replica's own state is fresh enough to answer a sequential, causal or stale read, or else why
-    it is not."""
+    """Says whether a replica's own state is fresh enough to answer a sequential, causal or stale read. If the
+    state is not fresh enough, the value gives the reason."""
 
     SERVE = "serve"
     BEHIND = "behind"
@@ -99,12 +100,13 @@ class FollowerReads:
         self._proofs: list[_ProvenState] = []
         """The leader's replies whose commit index this replica has not applied yet."""
         self._proven_ms: int | None = None
-        """The applied state is proven to contain all writes that were committed before this time; None if
-        nothing is proven."""
+        """The applied state is proven to contain all writes that were committed before this time. None if
+        there is no such proof yet."""
 
     def set_first_number(self, number: int) -> None:
-        """Sets the number from which requests for the leader's commit index are counted. Each start of the
-        node uses different numbers, so that a late reply from before a restart matches no new request."""
+        """Sets the starting number for the requests that ask the leader for its commit index. Each start of
+        the node uses different numbers, so that a late reply from before a restart cannot match a new
+        request."""
         self._number = number
 
     def add(self, origin: Origin, query: Query) -> bool:
@@ -124,18 +126,18 @@ class FollowerReads:
         return origins
 
     def put_back(self, pending: WaitingQuery) -> None:
-        """Requeues a read that :meth:`pop_due` yielded but that the caller has no capacity to answer in this
-        round. Call it before taking the next read from :meth:`pop_due`, so that the reads keep their
-        order."""
+        """Puts a read from :meth:`pop_due` back into the queue, because the caller has no capacity to answer
+        it in this round. Call it before taking the next read from :meth:`pop_due`, so that the reads keep
+        their order."""
         self._waiting.append(pending)
         self.has_leftover = True
 
     def pop_due(
         self, now_ms: int, applied: Index, revision: int, *, leads: bool
     ) -> Iterator[tuple[WaitingQuery, ReadDecision]]:
-        """Removes and yields the waiting reads that the local state is now fresh enough for, and the reads to
-        refuse because they waited too long. ``applied`` and ``revision`` are this replica's applied index and
-        revision.
+        """Removes and yields each waiting read that is due, with its decision. A read is due if the local
+        state is now fresh enough for it, or if it has waited too long and must be refused. ``applied`` and
+        ``revision`` are this replica's applied index and revision.
 
         If this replica ``leads``, a read that demands a higher revision does not wait. It is yielded at once
         with the decision ``BEHIND``, and the caller serves it as a linearizable read.
@@ -169,9 +171,9 @@ class FollowerReads:
     # --- Rounds -------------------------------------------------------------------------------------
 
     def begin(self, now_ms: int) -> int | None:
-        """Decides whether to ask the leader for its commit index now, by which this replica proves how fresh
-        its state is. Returns the number of the new request, which the caller must send. Returns None if no
-        read with a staleness bound waits, or if a recent request is still unanswered."""
+        """Decides whether to ask the leader for its commit index now. The reply lets this replica prove how
+        fresh its state is. Returns the number of the new request, which the caller must send. Returns None if
+        no stale read is waiting, or if a recent request is still unanswered."""
         rounds = self._rounds
         if rounds and now_ms < rounds[self._number] + int(ROUND_MS * self.patience):
             return None

@@ -1,4 +1,4 @@
-"""The groups that have a replica on this node, and which of them have something to do.
+"""Tracks the groups that have a replica on this node, and which of those groups have work to do.
 
 Code that iterates over groups in each round uses ``awake``, since thousands of groups may be quiesced.
 """

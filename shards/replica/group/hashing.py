@@ -1,4 +1,4 @@
-"""Hashes of a replica's state, computed in slices beside normal work.
+"""Computes hashes of a replica's state, in small slices between rounds of normal work.
 
 A *marker* is a log record that asks all replicas to hash their state. Its nonce says who gets the hashes, and
 what to hash: all rows, or a *window* of them. Releases before level 5 always hash all rows.
@@ -21,17 +21,19 @@ BYTES_PER_SLICE: Final = 1 << 20
 """One step of hashing ends after ``ROWS_PER_SLICE`` rows or this many bytes, whichever comes first."""
 DIGEST_BYTES: Final = 16
 _REQUESTER: Final = struct.Struct(">I16sQ")
-"""The start of a nonce: the node that asked for the hashes, its boot id, and the number of its request."""
+"""The layout of the first part of a hash request (a nonce): the id of the requesting node, that node's boot
+id, and the number of the request."""
 _WINDOW: Final = struct.Struct(">II")
-"""The optional rest of a nonce: the maximum rows and bytes to hash. The first key to hash follows."""
+"""The layout of the optional second part of a hash request: the maximum numbers of rows and bytes to hash.
+The first key to hash follows these two fields."""
 PACED: Final = 1 << 63
 """The bit in a request's number that marks a background hash, which no caller waits for."""
 NO_LIMIT: Final = 1 << 62
 
 
 class Nonce(NamedTuple):
-    """A request that every replica hash its state, to compare the replicas. It is carried by a record in the
-    log, and says which node asks, and which rows to hash."""
+    """A request that asks every replica to hash its state, so that the replicas can be compared. A log record
+    carries the request. The request says which node is asking, and which rows to hash."""
 
     node: NodeId
     boot_id: bytes
@@ -48,8 +50,8 @@ class Nonce(NamedTuple):
         return self.number & PACED != 0
 
     def encode(self) -> bytes:
-        """Encodes this request that all replicas hash their state. The bytes go into the ``nonce`` field of
-        the log record that carries the request."""
+        """Encodes this hash request. The bytes go into the ``nonce`` field of the log record that carries the
+        request."""
         requester = _REQUESTER.pack(self.node, self.boot_id, self.number)
         if self.rows_max == NO_LIMIT:
             return requester
@@ -57,8 +59,8 @@ class Nonce(NamedTuple):
 
 
 def decode_nonce(nonce: bytes) -> Nonce | None:
-    """Decodes a request that all replicas hash their state, from the ``nonce`` field of the log record that
-    carries it. Returns None if the bytes have another format."""
+    """Decodes a hash request from the ``nonce`` field of the log record that carries it. Returns None if the
+    bytes have another format."""
     if len(nonce) < _REQUESTER.size:
         return None
     node, boot_id, number = _REQUESTER.unpack_from(nonce)

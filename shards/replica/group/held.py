@@ -1,8 +1,8 @@
 """Requests for slots that are moving to another group.
 
 From the moment that a leader proposes to freeze slots, requests for them wait here. Once the shard map shows
-the slots' new owner, they are answered ``WRONG_SLOT``, and the clients send them there. If the slots thaw
-instead, the group serves them, in the order in which they came.
+the slots' new owner, they are answered ``WRONG_SLOT``, and the clients resend them to the new owner. If the
+move is aborted instead, this group serves the requests in their order of arrival.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ K = TypeVar("K")
 def drop_ended(
     waiting: dict[K, deque[tuple[Origin, bytes]]], has_ended: Callable[[Origin], bool]
 ) -> list[Origin]:
-    """Removes from several queues the requests whose client connection has closed, as ``has_ended`` tells.
-    Returns the origins (reply addresses) of the removed requests."""
+    """Removes requests whose client connection has closed from all queues in ``waiting``. ``has_ended`` tests
+    a request's connection. Returns the origins (reply addresses) of the removed requests."""
     dropped = [origin for requests in waiting.values() for origin, _ in requests if has_ended(origin)]
     if dropped:
         for key, requests in list(waiting.items()):
@@ -78,8 +78,8 @@ class HeldRequests:
         return requests
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
-        """Drops the requests that wait for a slot move and whose client connection has closed, as
-        ``has_ended`` tells. Returns their origins (reply addresses)."""
+        """Drops the held requests whose client connection has closed. ``has_ended`` tests a request's
+        connection. Returns the origins (reply addresses) of the dropped requests."""
         dropped = drop_ended(self._waiting, has_ended)
         self._count -= len(dropped)
         return dropped

@@ -11,8 +11,8 @@ from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import Index, ReplicaId, Role, Term
 
 TRANSFER_LAG_ENTRIES: Final = 256
-"""The leadership is not transferred to a replica that lacks more entries than this, because writes would wait
-until it has caught up."""
+"""The leadership is not transferred to a replica that lags by more than this many entries. Writes would have
+to wait until that replica had caught up."""
 
 
 class Leadership:
@@ -23,7 +23,7 @@ class Leadership:
     def __init__(self, replica: Ordering, nodes: dict[ReplicaId, NodeId]) -> None:
         self._replica: Final = replica
         self.nodes = nodes
-        """The node of each replica, as group 0 places them."""
+        """Maps each replica to its node, according to the placement in group 0."""
         self.term = Term(0)
         """The term in which the replica here leads; 0 while it does not. It is updated once a round, so it
         may lag behind the replica's role."""
@@ -42,7 +42,8 @@ class Leadership:
 
     @property
     def sequencer_node(self) -> NodeId | None:
-        """The node of the group's sequencer, if the replica here leads and its protocol has one."""
+        """The node of the group's sequencer. It is known only if the local replica leads and the group's
+        protocol has a sequencer."""
         return self.nodes.get(self._replica.sequencer)
 
     def has_inherited(self, applied: Index) -> bool:

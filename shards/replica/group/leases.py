@@ -1,7 +1,7 @@
-"""The leases of a group's sessions, as its leader counts them.
+"""Tracks, on a group's leader, when the leases of the group's sessions expire.
 
 A session holds its locks until the group applies an EXPIRE record for it. The leader proposes that record
-when it has had no keepalive for the session's timeout. The client keeps its own count
+when it has had no keepalive for the session's timeout. The client tracks its own deadline
 (``router/session/leasing/leases.py``). Neither keepalives nor deadlines are logged, and no clocks are
 compared. Yet the holder's deadline always comes before another client can get the lock, by three rules:
 
@@ -14,7 +14,7 @@ compared. Yet the holder's deadline always comes before another client can get t
 
 For example, with a timeout of 10 s, a keepalive leaves at 0 s, arrives at 0.3 s and is confirmed. Then the
 network fails. The client gives up its locks at 9.8 s by its own clock. The leader proposes EXPIRE at 10.3 s.
-If a new leader is elected at 6 s, it does so at 16 s. A lease may end late, but never early.
+If a new leader is elected at 6 s, that leader proposes EXPIRE at 16 s. A lease may end late, but never early.
 
 At the leader a lease is in one of three states:
 
@@ -24,9 +24,10 @@ At the leader a lease is in one of three states:
 - *expiring*: EXPIRE is proposed. Keepalives get no answer, because the record may yet be lost with this
   leadership, and the session would then live on.
 
-The trap is to confirm at once, as a leader could from its own memory. A deposed leader that has not noticed
-would keep confirming, while its successor hears no keepalive, ends the session and grants the lock again.
-A slot move has the same trap, with the target group as the successor: see ``Reads._serve_confirm``.
+It is tempting, but wrong, for the leader to confirm a keepalive at once from its own memory. A leader that
+does not know that it was deposed would keep confirming, while its successor hears no keepalive, ends the
+session and grants the lock again. A slot move has the same risk, with the target group as the successor: see
+``Reads._serve_confirm``.
 """
 
 from __future__ import annotations
@@ -55,15 +56,16 @@ class LeaderLeases:
         """When each lease was last renewed, by session number. Leases that are not listed count from the
         election."""
         self._deadlines: list[tuple[int, int, int]] = []
-        """A heap of (deadline, session number, timeout). A renewal leaves it alone, so that keepalives are
-        cheap. A deadline in it may thus be too early, and :meth:`pop_expired` corrects it."""
+        """A heap of (deadline, session number, timeout). A renewal does not update the heap, so that
+        keepalives are cheap. A deadline in the heap may thus be too early; :meth:`pop_expired` corrects such
+        a deadline."""
         self._expiring: set[int] = set()
         self._closing: set[int] = set()
         self._elected_ms = 0
         self.inherits_dead_sessions = False
-        """Whether the clients of all stored sessions ended with the node's previous run. When this replica
-        first leads, it then expires these sessions at once. Otherwise they would never expire if each run
-        were shorter than their timeout."""
+        """Whether all stored sessions belong to clients that ended with the node's previous run. If so, this
+        replica expires those sessions as soon as it first leads. Without this rule, the sessions would never
+        expire if every run of the node were shorter than their timeout."""
         self.unconfirmed: Final[set[int]] = set()
         """The sessions whose keepalives could not be confirmed, because they have state in slots that are
         moving."""
@@ -119,13 +121,13 @@ class LeaderLeases:
             self._renewed_ms[number] = now_ms
 
     def heard_ms(self, number: int) -> int:
-        """The monotonic time from which the lease of the session ``number`` counts: its last renewal, or else
-        this leader's election."""
+        """Returns the monotonic time at which the current lease of the session ``number`` began. That is the
+        session's last renewal or, if there was none, this leader's election."""
         return self._renewed_ms.get(number, self._elected_ms)
 
     def on_paused(self, gap_ms: int) -> None:
-        """Extends all leases by ``gap_ms``, the time for which this node's process was suspended and could
-        not read keepalives.
+        """Extends all leases by ``gap_ms``. The node's process was suspended for that long, and could not
+        read keepalives.
 
         This is safe, because a client times its lease from when it sent its last confirmed keepalive, and so
         gives up its locks first. The only cost is that a dead client's locks are released ``gap_ms`` later.
@@ -160,8 +162,8 @@ class LeaderLeases:
         return bool(self._deadlines) and self._deadlines[0][0] <= now_ms
 
     def pop_expired(self, now_ms: int) -> list[int]:
-        """Returns the numbers of the sessions whose leases have expired by ``now_ms`` and that no earlier
-        call has returned. The caller must propose the records that end these sessions."""
+        """Returns the numbers of the sessions whose leases have expired by ``now_ms``. Each session is
+        returned only once. The caller must propose the records that end these sessions."""
         numbers: list[int] = []
         deadlines = self._deadlines
         while deadlines and deadlines[0][0] <= now_ms:

@@ -1,8 +1,8 @@
-"""Linearizable reads of one group, from arrival to answer.
+"""Tracks the linearizable reads of one group, from their arrival until they are answered.
 
 One ReadIndex round serves all reads that wait when it begins (Ongaro's Raft thesis, section 6.4). Keepalives
-are served in the same way: a lease is confirmed from applied state, after a round that began when the
-keepalive had arrived.
+are served in the same way: a lease is confirmed from applied state, once a round has completed that began
+after the keepalive arrived.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ class LeaseCheck(NamedTuple):
     session_id: bytes
     number: int
     slot: int = GROUP_SLOT
-    """Selects the registration to confirm. With ``GROUP_SLOT``, ``number`` is the session's number in this
-    group. Otherwise the registration moved here with this slot, and ``number`` is the session's number in
-    that slot."""
+    """Selects which of the session's registrations to confirm. If the value is ``GROUP_SLOT``, ``number`` is
+    the session's number in this group. Any other value is a slot that has brought the registration here from
+    another group. ``number`` is then the session's number in that slot."""
     map_version: int = NO_MAP_VERSION
     """The version of the client's shard map."""
 
     @property
     def follows_slot_moves(self) -> bool:
-        """Whether the keepalive's client runs a release that is recent enough to keep its session when slots
-        move to another group. Such clients send the version of their shard map."""
+        """Whether the client that sent this keepalive can keep its session when slots move to another group.
+        Only recent releases can, and they show it by sending the version of their shard map."""
         return self.map_version != NO_MAP_VERSION
 
 
@@ -66,8 +66,8 @@ _NO_PROOFS: Final[list[FreshnessCheck]] = []
 
 
 class LinearizableReads:
-    """Queues a leader's linearizable reads until a ReadIndex round has confirmed its leadership, and it has
-    applied the commit index of that round."""
+    """Queues a leader's linearizable reads. A read waits until a ReadIndex round has confirmed the leadership
+    and the leader has applied that round's commit index."""
 
     __slots__ = ("_checks_by_round", "_queued", "_rounds", "_serving", "freshness_checks")
 
@@ -77,8 +77,8 @@ class LinearizableReads:
         self.freshness_checks: list[FreshnessCheck] = []
         """Other replicas' requests for the commit index that wait for the next ReadIndex round."""
         self._checks_by_round: dict[int, list[FreshnessCheck]] = {}
-        """Other replicas' requests for the commit index, by the context of the ReadIndex round that they have
-        joined."""
+        """Other replicas' requests for the commit index, grouped by the ReadIndex round that they wait for.
+        The key is the round's context."""
         self._rounds: dict[int, list[PendingRead]] = {}
         """The reads of each unconfirmed ReadIndex round, by the round's context, which is its serial
         number."""
@@ -91,7 +91,8 @@ class LinearizableReads:
         self._queued.append(read)
 
     def check_freshness(self, check: FreshnessCheck) -> None:
-        """Queues another replica's request for the commit index for the next ReadIndex round."""
+        """Queues another replica's request for the commit index. The request waits for the next ReadIndex
+        round."""
         self.freshness_checks.append(check)
 
     @property
@@ -102,8 +103,8 @@ class LinearizableReads:
         )
 
     def begin(self, replica: Ordering) -> None:
-        """Asks the leader ``replica`` for a ReadIndex round, and assigns to that round all newly queued reads
-        and other replicas' requests for the commit index."""
+        """Starts a ReadIndex round on the leader ``replica``. All newly queued reads join that round, and so
+        do other replicas' requests for the commit index."""
         if self._queued:
             context = replica.read()
             if context is not None:
@@ -116,10 +117,10 @@ class LinearizableReads:
                 self.freshness_checks = []
 
     def on_round_confirmed(self, context: int, index: Index) -> list[FreshnessCheck]:
-        """Handles a majority's confirmation of the ReadIndex round with the serial number ``context``, which
-        also confirms all earlier rounds. Their reads may be answered once the commit index ``index`` is
-        applied. Returns the replicas' requests for the commit index that waited for these rounds; the caller
-        answers them with ``index``."""
+        """Handles a majority's confirmation of the ReadIndex round whose serial number is ``context``. This
+        also confirms all earlier rounds. The reads of these rounds may be answered once the commit index
+        ``index`` is applied. Returns the other replicas' requests for the commit index that waited for these
+        rounds. The caller answers those requests with ``index``."""
         for round_context in [known for known in self._rounds if known <= context]:
             self._serving.append((index, self._rounds.pop(round_context)))
         if not self._checks_by_round:

@@ -1,19 +1,21 @@
-"""Partitions that a group opens on first use, and the requests that wait for it.
+"""Opens a group's partitions on first use, and queues the requests that wait for a partition to open.
 
 When a request names a partition that the group does not know, the leader looks up the primitive in the group
-that owns its name, with a linearizable read. Then it logs an OPEN record with the revision that it had at the
-lookup. The record is refused if a deletion was logged in between. So a deleted partition never opens again.
+that owns its name, with a linearizable read. Then it logs an OPEN record that carries the group's revision at
+the time of the lookup. The record is refused if a deletion was logged in between. So a deleted partition
+never opens again.
 
 Meanwhile the request waits in a queue. A session's commands in one slot share a queue, because they must stay
-in order. The queries for one partition share another. No queue holds back any other.
+in order. The queries for one partition share another queue. No queue blocks another queue.
 
 If the name's group has no leader, any of its replicas may answer, since an id's type and configuration never
 change. That replica may have missed the deletion. But a deletion is logged in the slot of every partition,
 open or not. So the OPEN record then has revision 0, and is refused if the slot has ever seen a deletion.
 
-In that case, or if no replica answers, the leader refuses the waiting requests with ``WRONG_SLOT`` and a text
-that names the group. After this code, clients of every release retry only the slot's calls. After
-``UNAVAILABLE`` they would pause all calls to this group, which is healthy.
+If that OPEN record is refused, or if no replica answers, the leader refuses the waiting requests with
+``WRONG_SLOT`` and a text that names the group. When they get ``WRONG_SLOT``, clients of every release retry
+only the calls for that slot. After ``UNAVAILABLE`` they would pause all calls to this group, which is
+healthy.
 """
 
 from __future__ import annotations
@@ -32,15 +34,16 @@ from quorate.shards.replica.interfaces.requests import Origin
 
 GONE_CACHED_MAX: Final = 1024
 ATTEMPTS_MAX: Final = 6
-"""Attempts for one lookup, a tick apart: about 0.3 s. Together with a client's longest backoff, that must
-stay below the 1.5 s after which the client suspects this leader."""
+"""The maximum number of retries of one catalog lookup. Retries are a tick apart, so together they take about
+0.3 s. That time plus a client's longest backoff must stay below 1.5 s, because a client then suspects that
+this leader has failed."""
 PARKED_MAX: Final = 8192
 
 Place = tuple[int, PrimitiveId, int]
 """A partition: its slot, its primitive and its number."""
 QueueKey = tuple[int, bytes]
-"""Identifies a queue of requests that wait for a partition to open: the slot, with the session's id for
-commands or the encoded partition for queries."""
+"""Identifies a queue of requests that wait for a partition to open. The first item is the slot. The second
+item is the session's id for a queue of commands, or the encoded partition for a queue of queries."""
 
 
 def queue_key_of(request: Command | CommandBatch | Query) -> QueueKey:
@@ -106,8 +109,9 @@ class Openings:
         """The requests that wait for a partition to open, by queue, as (origin, encoded request). Callers
         must not modify the dict."""
         self.refusals: Final[dict[PrimitiveId, bytes]] = {}
-        """The encoded refusal for each primitive whose last lookup has failed. Queries get it at once, so
-        that their retries cannot fill up the queues and crowd out other requests."""
+        """The encoded refusal for each primitive whose last lookup has failed. A query for such a primitive
+        gets the refusal at once, so that retried queries cannot fill up the queues and crowd out other
+        requests."""
         self._openings: dict[Place, _Opening] = {}
         self._proposed: Final[dict[int, Place]] = {}
         """The partitions whose OPEN record has no answer yet, by the number of the request."""
@@ -124,8 +128,8 @@ class Openings:
         return (slot, primitive, partition) in self._gone or primitive.slot >= SLOTS
 
     def needs_lookup(self, applier: Applier, request: Command | CommandBatch | Query) -> bool:
-        """Whether the request ``request`` must wait for a catalog lookup, because this group has no state for
-        its partition yet and does not know the partition to be deleted."""
+        """Whether ``request`` must wait for a catalog lookup. It must wait if this group has no state for the
+        request's partition yet, unless the partition is known to be deleted."""
         if request.type <= Type.SYSTEM:
             return self.find_step_to_open(applier, request) is not request
         if applier.has_partition(request.slot, request.primitive, request.partition):
@@ -135,8 +139,8 @@ class Openings:
     def find_step_to_open(
         self, applier: Applier, request: Command | CommandBatch | Query
     ) -> Command | CommandBatch | Query:
-        """Returns the first step of a transaction whose partition must be opened; otherwise the request
-        itself. Raises ``BadRecord`` if the transaction is malformed."""
+        """If ``request`` is a transaction, returns its first step whose partition must be opened. If there is
+        no such step, returns ``request`` itself. Raises ``BadRecord`` if the transaction is malformed."""
         if isinstance(request, Command) and has_steps(request.type, request.op):
             for part in decode_steps(request.op, request.body):
                 if part.partition is not None and part.type > Type.SYSTEM:
@@ -146,9 +150,9 @@ class Openings:
         return request
 
     def park(self, queue_key: QueueKey, origin: Origin, data: bytes, needed: Place | None) -> bool:
-        """Queues the encoded request ``data`` under the key ``queue_key``. A new queue waits for the
-        partition ``needed``, for which :meth:`ask` was called. Returns False, without queuing the request, if
-        too many requests wait already."""
+        """Queues the encoded request ``data`` under the key ``queue_key``. If the queue is new, it waits for
+        the partition ``needed``. Call :meth:`ask` for that partition first. Returns False, without queuing
+        the request, if too many requests wait already."""
         if self._parked_count >= PARKED_MAX:
             return False
         if needed is not None and queue_key not in self.parked:
@@ -159,14 +163,14 @@ class Openings:
         return True
 
     def park_again(self, queue_key: QueueKey, requests: deque[tuple[Origin, bytes]]) -> None:
-        """Puts the requests ``requests`` back at the end of their queue. They have waited for one partition
+        """Puts ``requests`` back at the end of their queue. They have waited for one partition
         to open, and must wait again because an earlier request needs another partition."""
         self.parked[queue_key].extend(requests)
         self._parked_count += len(requests)
 
     def ask(self, lookup: PartitionLookup) -> None:
-        """Queues a catalog lookup for the type and configuration of a partition, unless one is in
-        progress."""
+        """Queues a catalog lookup for the type and configuration of a partition, unless a lookup for that
+        partition is already in progress."""
         if lookup.place not in self._openings:
             self._openings[lookup.place] = _Opening(lookup)
             self.lookups.append(lookup)
@@ -196,13 +200,15 @@ class Openings:
         self.refusals[primitive] = refusal
 
     def number_proposal(self, place: Place) -> int:
-        """Returns a number of 32 bits for the request that logs the partition's OPEN record."""
+        """Assigns a 32-bit request number to the proposal of a partition's OPEN record, and returns the
+        number."""
         self._proposal_counter = (self._proposal_counter + 1) & 0xFFFF_FFFF
         self._proposed[self._proposal_counter] = place
         return self._proposal_counter
 
     def take_proposal(self, number: int) -> Place | None:
-        """Returns the partition of an answered OPEN record; None if the leadership was lost meanwhile."""
+        """Forgets the OPEN proposal with the request number ``number``, which has been answered, and returns
+        its partition. Returns None if the leadership was lost in the meantime."""
         return self._proposed.pop(number, None)
 
     def remember_gone(self, lookup: PartitionLookup) -> None:
@@ -231,8 +237,8 @@ class Openings:
         return [released for place in places for released in self.release(place)]
 
     def drop(self, has_ended: Callable[[Origin], bool]) -> list[Origin]:
-        """Drops the requests that wait for a partition to open and whose client connection has closed, as
-        ``has_ended`` tells. Returns their origins (reply addresses)."""
+        """Drops the waiting requests whose client connection has closed. ``has_ended`` tests a request's
+        connection. Returns the origins (reply addresses) of the dropped requests."""
         dropped = drop_ended(self.parked, has_ended)
         self._parked_count -= len(dropped)
         return dropped

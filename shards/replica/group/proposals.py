@@ -1,18 +1,19 @@
 """Records that a leader proposes, and the requests that wait for their answers.
 
 A record first waits in the queue, then becomes part of an entry. Each request is answered exactly once. The
-requests of an entry are kept by its index and matched by its term: if another entry is committed at that
-index, or the leadership is lost, the outcome of their records is unknown (``LOST``), not a failure.
+leader stores an entry's requests under the entry's index, together with its term. If an entry of another term
+is committed at that index, or if the leadership is lost, the requests are answered ``LOST``. That means that
+their outcome is unknown, not that they failed.
 
-An entry waits for all earlier ones, however slow the links are. So while much is uncommitted, large commands
-stay in the queue, and small ones of other clients enter the log before them.
+An entry waits for all earlier ones, however slow the links are. So while many bytes are uncommitted, large
+commands stay in the queue, and small commands of other clients enter the log first.
 
-A command with a deferred reply, such as a lock that must wait, is kept by its session's number, its slot and
-its sequence. A client that repeats such a command over another connection or node no longer waits for the
-reply to the first copy, and copies may arrive in any order: a node that was paused may forward an old one
-only now. So the reply goes to every route by which a copy came, and to the last copy of each. A queue's TAKE
-loses a route when that connection ends, so that the leader knows whether the element was sent to any client
-(see ``undelivered.py``).
+A command with a deferred reply, such as a lock that must wait, is stored under its session's number, its slot
+and its sequence number. A client that repeats such a command over another connection or node no longer waits
+for the reply to the first copy. But the leader cannot tell which copy is the newest, because a node that was
+paused may forward an old copy late. So the reply goes to every connection over which a copy came, addressed
+to the last copy on that connection. For a queue's TAKE, the leader forgets a connection when it closes, so
+that the leader knows whether the element was sent to any client (see ``undelivered.py``).
 """
 
 from __future__ import annotations
@@ -52,19 +53,19 @@ _HELD_MAX: Final = 1024
 queue in each round would be too slow."""
 WAIT_MS_MIN: Final = 50
 WAIT_MS_MAX: Final = 2000
-"""The upper bound on the retry delay that clients are told when the queue is full. ``WAIT_MS_MIN`` is the
-lower bound."""
+"""The upper bound on the retry delay that the leader suggests to clients when the queue is full.
+``WAIT_MS_MIN`` is the lower bound."""
 ROUTES_MAX: Final = 16
 """The most connections that one deferred reply is sent to. Beyond this number, the oldest connection is
 forgotten."""
 
 Proposal = tuple[bytes, Record, Origin]
-"""A record, encoded and decoded, and the request to answer."""
+"""A queued proposal: (encoded record, decoded record, address for the answer)."""
 
 
 class Waiters:
-    """Remembers where a group's leader must send answers: for records that it has proposed and not yet
-    applied, and for applied commands that wait for a deferred reply."""
+    """Remembers where a group's leader must send answers. It covers records that the leader has proposed but
+    not yet applied, and applied commands that wait for a deferred reply."""
 
     __slots__ = ("_attending", "_deferred", "_entries", "_synced_index", "_takes", "no_ops")
 
@@ -73,17 +74,17 @@ class Waiters:
         self._deferred: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
         """The requests that wait for a deferred reply, by session number and then by (slot, sequence)."""
         self._attending: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
-        """The unanswered ATTEND commands, keyed like ``_deferred``. A client that holds a grant sends such a
-        command to learn if the primitive is deleted. They are kept apart because they do not count as waiting
-        calls."""
+        """The unanswered ATTEND commands, keyed like ``_deferred``. A client that holds a lock or a similar
+        primitive sends ATTEND so that it is notified if the primitive is deleted. These commands are stored
+        separately because they do not count as waiting calls."""
         self._takes: dict[tuple[int, int], dict[tuple[int, int, int], None]] = {}
         """For each (node, connection): the commands that wait to take an element from a queue, as (session
         number, slot, sequence number)."""
         self._synced_index = Index(0)
         """The last entry that this node is known to have on disk."""
         self.no_ops = 0
-        """How many no-ops of this leader's term were applied. ``propose`` returns indexes that leave out
-        no-ops, so ``proposed index == log index - no_ops``."""
+        """The number of no-op entries from this leader's term that have been applied. The indexes that
+        ``propose`` returns do not count no-ops, so ``proposed index == log index - no_ops``."""
 
     def add(self, index: Index, entry: ProposedEntry) -> None:
         """Remembers the requests of the entry proposed at ``index``."""
@@ -97,9 +98,9 @@ class Waiters:
             entry.written_us = now_us
 
     def note_run(self, proposed_us: int, run_us: int) -> None:
-        """Records, for latency metrics, that users' state machines ran for ``run_us`` before the entries of
-        the round ``proposed_us``. A round reads the clock only once, so this time would otherwise be counted
-        as part of the sync."""
+        """Records, for latency metrics, that users' state machines ran for ``run_us`` in the engine round
+        that began at ``proposed_us``. The time is stored in that round's entries. A round reads the clock
+        only once, so this time would otherwise be counted as part of the sync."""
         for entry in self._entries.values():
             if entry.proposed_us == proposed_us:
                 entry.run_us = run_us
@@ -124,8 +125,8 @@ class Waiters:
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
         """Remembers that ``origin`` waits for the deferred reply to ``command``, which has been applied.
         ``number`` is the number of the command's session in this group. If the client retries the command,
-        the reply goes to each connection that it used (at most ``ROUTES_MAX``), but only to the latest
-        request on each."""
+        the reply goes to each connection that it used (at most ``ROUTES_MAX``), addressed to the latest
+        request on that connection."""
         is_attend = command.type == Type.SESSION and command.op == SessionOp.ATTEND
         by_session = self._attending if is_attend else self._deferred
         waiting = by_session.setdefault(number, {})
@@ -152,10 +153,10 @@ class Waiters:
     def drop_takes(
         self, routes: Iterable[tuple[int, int]], nodes: Collection[int]
     ) -> list[tuple[int, Origin]]:
-        """Forgets where to send the replies to commands that wait to take an element from a queue and whose
-        connections have closed: those in ``routes``, as (node, connection), and all connections at ``nodes``.
-        Returns (session number, reply address) for each command. The commands themselves keep waiting in
-        their queues."""
+        """Handles closed connections for commands that wait to take an element from a queue: forgets those
+        connections as reply addresses. ``routes`` lists single connections as (node, connection). ``nodes``
+        lists nodes whose connections have all closed. Returns (session number, reply address) for each
+        affected command. The commands themselves keep waiting in their queues."""
         dropped: list[tuple[int, Origin]] = []
         if self._takes:
             node_routes = [route for route in self._takes if route[0] in nodes] if nodes else []
@@ -168,8 +169,8 @@ class Waiters:
         return dropped
 
     def answerable_calls(self, number: int) -> set[tuple[int, int]]:
-        """Returns the (slot, sequence number) of each command of the session ``number`` that waits for a
-        deferred reply, and that still has a connection to send the reply to."""
+        """Returns the session's commands that wait for a deferred reply and still have an open connection to
+        receive it. Each command is given as (slot, sequence number). ``number`` identifies the session."""
         return {key for key, origins in self._deferred.get(number, {}).items() if origins}
 
     def iter_unapplied(self) -> Iterator[tuple[Record, Origin]]:
@@ -218,8 +219,8 @@ class Waiters:
                 yield from origins
 
     def pop_slots(self, slots: Container[int]) -> list[Origin]:
-        """Returns and forgets the requests that wait for deferred replies in these slots, which have left the
-        group."""
+        """Removes and returns the requests that wait for a deferred reply in any of ``slots``. Call it when
+        those slots have moved to another group."""
         origins: list[Origin] = []
         for by_session in (self._deferred, self._attending):
             for number, waiting in list(by_session.items()):
@@ -263,14 +264,16 @@ class Proposals:
         """The arrival times of the records that had to stay in the queue, oldest first, as (count of records,
         time in µs)."""
         self._timestamped_count = 0
-        """How many records ``_arrivals`` covers, from the first one on."""
+        """The number of records, counted from the front of the queue, whose arrival time is in
+        ``_arrivals``."""
         self._keeps_order = False
-        """Whether small records are forbidden to overtake large ones until the queue is empty."""
+        """Whether the queue is strictly first in, first out, so that small records cannot overtake large
+        ones. The flag is reset when the queue is empty."""
         self.is_holding = False
         """Whether large records are kept in the queue until fewer bytes of the log are uncommitted."""
         self.waiting = 0
-        """How many records at the queue's end must stay there, because the first of them is a call of a
-        user's state machine that has not run yet."""
+        """The number of records at the end of the queue that cannot be proposed yet. The first of them is a
+        call to a user's state machine, and that call has not run yet."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -297,8 +300,8 @@ class Proposals:
         self._bytes += len(data)
 
     def replace(self, prepared: list[Proposal]) -> None:
-        """Replaces the queued records with ``prepared``, which has a rewritten version of each, in the same
-        order. It may have further records between them."""
+        """Replaces the queued records with ``prepared``. That list has a rewritten version of each queued
+        record, in the same order, and may have additional records in between."""
         self._queue = prepared
         self._bytes = sum(len(data) for data, _, _ in prepared)
 
@@ -307,12 +310,13 @@ class Proposals:
         self._keeps_order = True
 
     def withdraw(self, has_ended: Callable[[Origin], bool]) -> None:
-        """Makes the queue strictly first in, first out until it is empty, if it has a record from a closed
-        client connection. ``has_ended`` tells whether an origin's connection has closed. No record is
-        removed.
+        """If any queued record came from a client connection that has closed, makes the queue strictly first
+        in, first out until it is empty. ``has_ended`` tests whether an origin's connection has closed. No
+        record is removed.
 
-        Usually small records may be proposed ahead of large ones. But then a large write of a user who was
-        disconnected for losing a right could overwrite what others write afterwards.
+        Usually small records may be proposed ahead of large ones. But the connection may have been closed
+        because its user lost a permission. If that user's large write were delayed, it could overwrite later
+        writes of other users.
         """
         if any(has_ended(origin) for _, _, origin in self._queue):
             self._keeps_order = True
@@ -394,9 +398,9 @@ class Proposals:
     def _overtake(
         self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int, level: int, unix_ms: int
     ) -> None:
-        """Proposes newly arrived small records ahead of the large records that stay in the queue until more
-        of the log is committed. A record never overtakes an earlier record of its own connection or session.
-        The arguments are those of :meth:`propose_queued`."""
+        """Proposes newly arrived small records ahead of the large records. The large records stay in the
+        queue until more of the log is committed. A record never overtakes an earlier record of its own
+        connection or session. The arguments are the same as for :meth:`propose_queued`."""
         queue = self._queue
         while True:
             blocked: set[object] = set()
