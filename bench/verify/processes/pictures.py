@@ -1,4 +1,4 @@
-"""Finds the gaps between acknowledged writes, and draws them and the faults as SVG for the report."""
+"""Finds the gaps between acknowledged writes, and draws the gaps and the faults as SVG for the report."""
 
 from __future__ import annotations
 
@@ -48,12 +48,13 @@ class Gap:
 
     episode: int
     whose: str
-    """The workload, or :data:`quorate.bench.verify.processes.recorder.ALL`."""
+    """The name of the workload that had the gap, or :data:`quorate.bench.verify.processes.recorder.ALL` if no
+    workload had an acknowledged write."""
     at: float
     """The start of the gap, in seconds since the episode began."""
     seconds: float
     faults: list[InjectedFault]
-    """Faults during the gap, or up to a second before it."""
+    """The faults that were active during the gap, or that ended at most a second before it."""
 
 
 def gaps_of(outcome: Outcome) -> list[Gap]:
@@ -172,7 +173,7 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
 
 
 def _assign_lanes(faults: Sequence[InjectedFault]) -> list[int]:
-    """A lane for each fault, so that none overlap."""
+    """Returns a lane number for each fault. Faults that overlap in time get different lanes."""
     ends: list[float] = []
     lanes = []
     for fault in faults:

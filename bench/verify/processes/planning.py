@@ -1,5 +1,5 @@
-"""Assigns faults to episodes, like cards from a deck that the seed shuffles, so that every fault gets its
-turn."""
+"""Assigns faults to episodes. The faults are dealt like cards from a shuffled deck, so that every fault gets
+its turn. The seed determines the shuffle."""
 
 from __future__ import annotations
 
@@ -47,7 +47,8 @@ def plans(
 def _deal(
     deck: list[type[Fault]], faults: Sequence[type[Fault]], random: Random, seconds: float
 ) -> list[type[Fault]]:
-    """Takes faults for ``seconds`` off the deck, skipping those that cannot happen together."""
+    """Takes enough faults off the deck to fill an episode of ``seconds``. Skips faults that cannot be
+    combined with the faults already taken."""
     dealt: list[type[Fault]] = []
     last: type[Fault] | None = None
     store: str | None = None

@@ -1,4 +1,5 @@
-"""Clients that write to every group without pause, and print when each write was acknowledged and who leads.
+"""Runs clients that write to every group continuously. Prints when each write was acknowledged, and which
+node leads each group.
 
 Each line of standard output is a JSON array: ``["ack", group, time]`` or ``["leaders", {group: node},
 time]``. Runs until killed.
@@ -18,7 +19,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, connect
 
 WRITERS: Final = 3
-"""Clients that write to each group."""
+"""The number of clients that write to each group."""
 PAUSE: Final = 0.004
 POLL_SECONDS: Final = 0.02
 
@@ -51,8 +52,8 @@ async def _write(client: Client, group: int, name: str) -> None:
 
 
 async def _poll_leaders(client: Client) -> None:
-    """Polls the cluster for its leaders, forever. The client reconnects to another node by itself if one was
-    killed."""
+    """Polls the cluster for its leaders, forever. If the client's node is killed, the client reconnects to
+    another node automatically."""
     while True:
         with trio.move_on_after(0.5):
             try:

@@ -1,4 +1,5 @@
-"""A recorder for real time: it also counts calls, and records which grants may have lost their lease."""
+"""A history recorder for runs on real processes. It also counts calls, and records which grants may have lost
+their lease."""
 
 from __future__ import annotations
 
@@ -13,9 +14,9 @@ from quorate.primitives.handles.handle import Lease
 from quorate.primitives.handles.holding import Held
 
 ALL: Final = "all"
-"""The name used in place of a workload's name for gaps of all workloads together."""
+"""A placeholder for a workload's name. It marks a gap during which no workload had an acknowledged write."""
 GAP_SECONDS: Final = 0.25
-"""A longer time without an acknowledged change is a gap."""
+"""If no change is acknowledged for more than this many seconds, the period counts as a gap."""
 WORKLOAD_GAP_SECONDS: Final = 0.75
 """The minimum time without an acknowledged change that counts as a gap of one workload. It is longer than
 ``GAP_SECONDS``, because a workload's few callers also pause."""
@@ -23,16 +24,16 @@ WORKLOAD_GAP_SECONDS: Final = 0.75
 
 @dataclass
 class Counts:
-    """How the calls of this process ended, since the last report."""
+    """Counts this process's calls by outcome, since the last report."""
 
     writes: int = 0
     reads: int = 0
     failed: int = 0
     unknown: int = 0
     written_at: dict[str, float] = field(default_factory=dict)
-    """By workload, and for ``ALL``: when the last change was acknowledged."""
+    """The time of the last acknowledged change of each workload. The key ``ALL`` covers all workloads."""
     gaps: list[tuple[str, float, float]] = field(default_factory=list)
-    """Gaps that have ended: workload or ``ALL``, beginning and end."""
+    """The gaps that have ended, as (workload name or ``ALL``, start time, end time)."""
 
     def record_write(self, workload: str) -> None:
         """Counts an acknowledged change, and records the gap that it ends, if any."""
@@ -74,13 +75,13 @@ class LiveRecorder(Recorder):
     ) -> None:
         super().__init__(write, now_us, workload=workload, **metadata)
         self.unknown = 0
-        """Calls of unknown outcome so far."""
+        """The number of calls so far whose outcome is unknown."""
         self._counts: Final = counts
         self._workload: Final = workload
         self._calls: Final[dict[str, tuple[str, str, str, list[Any]]]] = {}
-        """By process, its open call: kind, name, operation and arguments."""
+        """Maps each process to its call in progress, as (kind, name, operation, arguments)."""
         self._leases: Final[dict[tuple[str, str, int], Lease]] = {}
-        """By kind, name and token, the leases of grants that are held."""
+        """The leases of the grants that are currently held, keyed by (kind, name, token)."""
 
     def invoke(
         self,
@@ -122,12 +123,13 @@ class LiveRecorder(Recorder):
         self.unknown += 1
 
     def on_granted(self, grant: Held, kind: str, name: str) -> None:
-        """Follows the lease of a grant until its release is acknowledged."""
+        """Tracks the lease of a grant until its release is acknowledged."""
         self._leases[kind, name, grant.token] = grant._lease
         self.follow(kind, name, grant.token, grant.remaining)
 
     def record_expiries(self) -> None:
-        """Records which grants may be lost from now on. To be called several times a second."""
+        """Records an expiry event for each tracked grant whose lease has run out. Call this several times a
+        second."""
         for (kind, name, token), lease in list(self._leases.items()):
             if not lease.remaining():
                 del self._leases[kind, name, token]

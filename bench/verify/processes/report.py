@@ -33,7 +33,7 @@ class Run:
 
     @staticmethod
     def begin(*, seed: int, minutes: float) -> Run:
-        """A new run on this host."""
+        """Returns a new run that starts now and records facts about this host."""
         memory_gb = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
         facts = {
             "Quorate": VERSION,
@@ -141,7 +141,7 @@ def _render_gaps_by_fault(outcomes: Sequence[Outcome]) -> str:
     for outcome in outcomes:
         times.update(one.name for one in outcome.faults)
         for gap in gaps_of(outcome):
-            # Of two simultaneous faults either may be the cause, so only single ones count.
+            # If two faults overlap a gap, either may be the cause. So count only gaps with exactly one fault.
             if len(gap.faults) == 1:
                 gap_seconds[gap.faults[0].name, gap.whose == ALL].append(gap.seconds)
     rows = []

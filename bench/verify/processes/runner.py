@@ -1,7 +1,7 @@
 """Runs and judges one episode, for ``processes`` and for ``postgres``.
 
-An episode gets a new cluster and a directory. The two programs differ in their clusters and faults, and share
-this frame::
+An episode gets a new cluster and a directory. The two programs differ in their clusters and faults, but both
+follow these steps::
 
     with judged(outcome, directory):                # 5. judges the histories
         with a cluster:                             # 1.
@@ -9,11 +9,12 @@ this frame::
                 inject faults, heal them            # 3.
     conclude(outcome, directory)                    # 6. keeps the directory only if there is a problem
 
-A failure of the cluster does not stop the program. It becomes a problem of the outcome, and the histories so
-far are still judged: a hang often follows a violation, which is more informative.
+A failure of the cluster does not stop the program. The failure is added to the outcome's problems, and the
+histories recorded so far are still judged. A hang is often caused by an earlier violation, and that violation
+is more informative than the hang.
 
-The clients run in a process of their own (``client.py``). It can enter a network namespace, and the blocking
-steps of a fault cannot delay its keepalives.
+The clients run in a process of their own (``client.py``). That process can enter a network namespace. Its
+keepalives are not delayed when the injection of a fault blocks.
 """
 
 from __future__ import annotations
@@ -40,20 +41,21 @@ from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.nodes import ClusterFailed
 
 STOP_SECONDS: Final = 200.0
-"""The timeout for the load to stop and check its results. The clients also have their own timeout for each
-step."""
+"""The time allowed for the workloads to stop and check their results. The clients also have their own timeout
+for each step."""
 _EXIT_SECONDS: Final = 10.0
 
 
 def workloads(text: str) -> list[str]:
-    """Parses ``--workloads``. ``map`` also stands for ``register``, which uses the entries of maps."""
+    """Parses ``--workloads``. Accepts ``map`` as an alias of ``register``, because that workload uses map
+    entries."""
     names = make_list_parser([*RUNNABLE, "map"], "workload")(text)
     return list(dict.fromkeys("register" if name == "map" else name for name in names))
 
 
 @dataclass
 class InjectedFault:
-    """An injected fault. Times are of the host's monotonic clock."""
+    """An injected fault. Its times come from the host's monotonic clock."""
 
     name: str
     begin: float
@@ -93,7 +95,8 @@ class Outcome:
 
 @contextmanager
 def judge_afterwards(outcome: Outcome, directory: Path) -> Iterator[None]:
-    """Records the errors of a block as problems, and then judges the histories in ``directory``."""
+    """Runs a block, and adds any errors that it raises to the outcome's problems. Then judges the histories
+    in ``directory``."""
     outcome.begin = time.monotonic()
     try:
         yield
@@ -102,7 +105,7 @@ def judge_afterwards(outcome: Outcome, directory: Path) -> Iterator[None]:
             is_expected = isinstance(error, EXPECTED_ERRORS)
             outcome.problems.append(str(error) if is_expected else "".join(traceback.format_exception(error)))
     outcome.end = time.monotonic()
-    for texts in (outcome.problems, outcome.notes):  # The report may be read on another host.
+    for texts in (outcome.problems, outcome.notes):  # Remove local paths: the report may be read elsewhere.
         texts[:] = [text.replace(f"{directory}/", "").replace(str(directory), "…") for text in texts]
     outcome.verdicts = judge(outcome.workloads, directory)
     for name, verdict in outcome.verdicts.items():
@@ -132,10 +135,10 @@ def conclude(outcome: Outcome, directory: Path) -> None:
 
 
 class Clients:
-    """A handle for the running process of the clients."""
+    """A handle for the subprocess that runs the clients."""
 
     def __init__(self, process: trio.Process, log: Path, samples: list[dict[str, Any]]) -> None:
-        """The process's call counts, which it reports ten times a second, are appended to ``samples``."""
+        """The process reports its call counts ten times a second. Each report is appended to ``samples``."""
         self._process: Final = process
         self._log: Final = log
         self._samples: Final = samples
@@ -158,8 +161,8 @@ class Clients:
             event.set()
 
     async def ask(self, do: str, seconds: float = 5.0) -> dict[str, Any]:
-        """Sends a request and returns the answer, with ``error`` if it failed. Raises ClusterFailed if
-        the process has exited or hangs."""
+        """Sends a request to the process and returns its answer. If the request failed, the answer has an
+        ``error`` key. Raises ClusterFailed if the process has exited or hangs."""
         assert self._process.stdin is not None
         number = next(self._ids)
         event = self._asked[number] = trio.Event()
@@ -188,9 +191,9 @@ async def under_load(
     has_limits: bool = True,
     prefix: Sequence[str] = (),
 ) -> AsyncIterator[Clients]:
-    """Runs the outcome's workloads during a block, which must leave the cluster healed. ``pause``: the mean
-    seconds between a caller's calls. ``has_limits``: some calls have timeouts. ``prefix``: a command that
-    runs the clients' command line."""
+    """Runs the outcome's workloads for the duration of a block. The block must leave the cluster healed.
+    ``pause`` is the mean time between a caller's calls, in seconds. If ``has_limits`` is true, some calls
+    have timeouts. ``prefix`` is a wrapper command that is put before the clients' command line."""
     command = bench_command(
         "processes.client",
         "--url",
@@ -216,7 +219,8 @@ async def under_load(
             outcome.problems += answer["violations"]
             outcome.problems += [f"a call never ends: {call}" for call in answer["hung"]]
         finally:
-            # The clients complete their histories at the end of their input. A kill would cut them short.
+            # The clients finish writing their histories when their input is closed. Killing the clients first
+            # would truncate the histories.
             with trio.CancelScope(shield=True, deadline=trio.current_time() + _EXIT_SECONDS):
                 await process.stdin.aclose()
                 await process.wait()

@@ -1,4 +1,5 @@
-"""The disks of nodes: the host's own, a small one that can be filled, or one with slow syncs."""
+"""Provides the disks of nodes. A node uses the host's disk, a small disk that can be filled, or a disk with
+slow syncs."""
 
 from __future__ import annotations
 
@@ -47,7 +48,7 @@ class Disk:
                 return
 
     def free(self) -> None:
-        """Frees the disk."""
+        """Frees the space that ``fill`` took."""
         (self._mount / FILLER).unlink()
 
     async def send_command(self, line: str) -> None:
@@ -57,7 +58,8 @@ class Disk:
         await self._process.stdin.send_all(line.encode() + b"\n")
 
     async def read(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Reads the file system's output, and notes when it is mounted."""
+        """Reads the file system's output and counts its failed syncs. Reports the task as started once the
+        file system is mounted."""
         assert self._process is not None
         async for line in lines(self._process.stdout):
             if line == b"ready":
@@ -67,7 +69,7 @@ class Disk:
 
 @asynccontextmanager
 async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, Disk]]:
-    """Mounts a disk for each node's data, and unmounts it at the end, when no node runs."""
+    """Mounts a disk for each node's data. On exit, stops the nodes and unmounts the disks."""
     if kind is None:
         yield {}
         return

@@ -1,7 +1,8 @@
 """The processes of simulated nodes, and the platform that each runs on.
 
 The disk and the node's identity outlive processes; each process has a :class:`SimPlatform` of its own. Once a
-process is dead, every use of its platform raises :class:`ProcessDead`, so none of its tasks continues.
+process is dead, every use of its platform raises :class:`ProcessDead`, so none of the process's tasks can
+continue.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class Record:
 
 
 class _Syncer(SimSyncer):
-    """A syncer that makes its last sync when the node stops."""
+    """A syncer that syncs the disk one last time when the node stops."""
 
     __slots__ = ()
 
@@ -117,7 +118,7 @@ class _Syncer(SimSyncer):
 
 
 class _Store(SimStore):
-    """The store as one process of a node uses it. Writes fail once that process is dead."""
+    """The view of the store that one process of a node has. Writes fail once that process is dead."""
 
     __slots__ = ("_platform",)
 
@@ -131,7 +132,7 @@ class _Store(SimStore):
 
 
 class SimPlatform:
-    """The simulated surroundings of one process of a node."""
+    """Provides the simulated network, clock, disk and randomness for one process of a node."""
 
     def __init__(
         self,
@@ -211,7 +212,8 @@ class SimPlatform:
 
 
 class Boot:
-    """One process of a node, from its start until it is stopped, is killed, or fails."""
+    """One process of a node. It lasts from the node's start until the node is stopped, is killed, or
+    fails."""
 
     def __init__(
         self, name: str, platform: SimPlatform, config: NodeConfig, trace: Callable[[str, str], None]
@@ -227,7 +229,8 @@ class Boot:
         self._scope: Final = trio.CancelScope()
 
     async def run(self, ended: Callable[[Boot], None]) -> None:
-        """Runs the node, and calls ``ended`` when it stops, unless an unexpected error stopped it."""
+        """Runs the node until it stops, and then calls ``ended``. An unexpected error propagates, and
+        ``ended`` is not called."""
         WHO.set(self.name)
         try:
             with self._scope:
@@ -258,7 +261,7 @@ class Boot:
 
 
 def _is_death(error: BaseException) -> bool:
-    """Whether ``error`` only comes from the death of the process."""
+    """Whether ``error`` is merely a result of killing the process."""
     if isinstance(error, BaseExceptionGroup):
         return all(_is_death(part) for part in error.exceptions)
     return isinstance(error, ProcessDead | trio.Cancelled)

@@ -1,4 +1,5 @@
-"""A client's process: the real client on its own host, and the runtime of its callers."""
+"""Simulates a client process: runs the real client on its own host, and provides the runtime for the tasks
+that call it."""
 
 from __future__ import annotations
 
@@ -29,7 +30,8 @@ from quorate.router.links.link import ByteLink, SocketLink
 T = TypeVar("T")
 EARLY_MS: Final = 2
 EARLY_CANCEL_ONE_IN: Final = 8
-"""One in this many calls with a timeout is cancelled long before that timeout."""
+"""Calls with a timeout are sometimes cancelled long before that timeout. The probability is 1 divided by this
+number."""
 EARLY_CANCEL_MIN_MS: Final = 100
 """Calls with a shorter timeout than this are never cancelled early."""
 
@@ -68,11 +70,11 @@ class ClientProcess:
         timeout_ms: int,
         history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:
-        """``history``: the recorder of calls, and the names of the objects to record."""
+        """``history`` is a pair: the recorder, and the names of the objects whose calls it records."""
         self.number: Final = number
         self.name: Final = f"c{number}"
         self.openers: Openers | None = None
-        """The client that callers use; None: the client has not connected yet."""
+        """The client through which callers open primitives. None until the client has connected."""
         self.is_dying = False
         self.has_ended = False
         self.host: Final = internet.host(self.name)
@@ -91,7 +93,7 @@ class ClientProcess:
         self._guarded_clock: Final = SpinGuardClock(heap, self._clock, self.name)
 
     async def run(self, body: Callable[[Client, Openers], Awaitable[None]]) -> None:
-        """Connects, runs ``body`` with the client, and disconnects, unless the process dies before."""
+        """Connects, runs ``body`` with the client, and disconnects. Stops early if the process is killed."""
         WHO.set(self.name)
         self._trace(self.name, f"is given {', '.join(self._addresses)}")
         with self._scope:
@@ -128,9 +130,10 @@ class ClientProcess:
         self._record_expiry(recorder, grant, kind, name)
 
     def _record_expiry(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
-        """Records the loss of the grant's lease, as timed by this client's clock, which keeps running after
-        the process dies. The loss is recorded slightly early, because the next holder may get the lock at
-        that same moment. A release in progress does not prevent the loss."""
+        """Records an expiry event when the grant's lease runs out, and reschedules itself until then. The
+        lease is timed by this client's clock, which keeps running after the process dies. The expiry is
+        recorded slightly early, because the next holder may get the lock at the very moment of the expiry.
+        The expiry is recorded even if a release is in progress."""
         lease = grant._lease
         left_ms = math.floor(lease.remaining() * 1000)
         if lease.state == LeaseState.LOST or left_ms <= EARLY_MS:

@@ -83,7 +83,8 @@ class StreamCluster(Target):
         self.nursery.start_soon(boot.run, partial(self._on_boot_ended, node))
 
     def crash(self, node: NodeId) -> None:
-        """Kills the process; half of the time the whole host, so that its sockets are never closed."""
+        """Kills the node's process. Half of the time, also kills its host, so that its sockets are never
+        closed."""
         boot = self.up.pop(node)
         boot.die()
         silently = self._crash_random.randrange(2) > 0
@@ -104,8 +105,8 @@ class StreamCluster(Target):
             raise InvariantViolation(f"{boot.name} still runs {STOP_MS} ms after it was stopped or killed")
 
     def _on_boot_ended(self, node: NodeId, boot: Boot) -> None:
-        """Cleans up after a node's process has ended. Does nothing if it was killed, because ``crash`` has
-        already cleaned up."""
+        """Cleans up after a node's process has ended. Does nothing for a killed process, because ``crash``
+        has already cleaned up."""
         if self.up.get(node) is not boot:
             return
         del self.up[node]
@@ -154,7 +155,7 @@ class StreamCluster(Target):
         )
 
     def has_converged(self) -> bool:
-        """Whether all replicas of each group have written the same state at the end of their logs."""
+        """Whether, in every group, all replicas have applied their whole logs and written the same state."""
         return all(len(self.positions(group)) == 1 for group in self._all_groups())
 
     def positions(self, group: GroupId) -> set[tuple[int, int]]:
@@ -186,8 +187,8 @@ class StreamCluster(Target):
 
 
 def _draw_settings(random: Random) -> EngineSettings:
-    """Draws the engine's settings. Half of the runs get small limits, so that logs are truncated and
-    snapshots sent within seconds."""
+    """Draws the engine's settings. Half of the runs get small limits, so that nodes truncate logs and send
+    snapshots within seconds."""
     if random.random() < 0.5:
         return EngineSettings()
     return EngineSettings(

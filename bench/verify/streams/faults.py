@@ -1,5 +1,5 @@
-"""The faults of this tier: those of ``quorate.bench.verify.world`` that do not need to reach into a process,
-and faults of connections.
+"""Defines the faults of the stream simulator. It adds connection faults to the faults of
+``quorate.bench.verify.world``, and omits the faults that need access to a process's internals.
 
 ``reset`` breaks a connection, and ``silence`` makes a connection drop all data. With ``refuse_dials`` a node
 accepts no connections. With ``stop`` a node gets TERM, hands over its leaderships and restarts.
@@ -18,8 +18,8 @@ from quorate.bench.verify.world.target import Details
 _UNSUPPORTED: Final = frozenset(
     {"freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst", "clock_jump"}
 )
-"""Fault kinds that this tier omits: those that freeze one process or inject a failure inside it, which a
-shared event loop cannot do, and those that break the assumptions of leases."""
+"""The fault kinds that this simulator omits. Some of them freeze one process or inject a failure inside it,
+which is impossible on a shared event loop. The others break the assumptions of leases."""
 
 
 def _draw_silence(random: Random, nodes: Nodes) -> Details:
@@ -32,8 +32,8 @@ def _reset(cluster: StreamCluster, details: Details) -> Course:
 
 
 def _lose(cluster: StreamCluster, details: Details) -> Course:
-    """Silences a connection. Half of the time both ends are notified later; otherwise they must find out by
-    themselves."""
+    """Makes a connection drop all data silently. Half of the time, both ends get a reset later. Otherwise
+    they must detect the loss themselves."""
     notify = cluster.internet.lose(details["pick"])
     if notify is not None and details["tells"]:
         yield None

@@ -1,7 +1,8 @@
 """The simulated network: hosts, their listeners, the routes between hosts, and faults.
 
-A host is one boot of a node, or one client. If its process dies, the system closes its sockets. If the
-whole host dies, no peer is notified. The next boot has the same name.
+Each client has its own host, and a node gets a new host each time it starts. If only the process dies, its
+sockets are closed. If the whole host dies, no peer is notified. A restarted node's new host has the same name
+as its old host.
 """
 
 from __future__ import annotations
@@ -23,13 +24,14 @@ from quorate.bench.verify.world.clock import Trace
 from quorate.bench.verify.world.network import Weather
 
 RESEND_MS: Final = 200
-"""The delay of a retransmission. It is also the longest delay before data flows again after a cut heals."""
+"""The delay before a lost packet is retransmitted. It is also the longest delay before data flows again after
+a blocked route is reopened."""
 SYN_RETRY_MS: Final = 250
 """The delay between attempts to reach a host that does not answer."""
 _PER_MILLE: Final = 1000
 _FIRST_DESCRIPTOR: Final = 1 << 24
-"""The first simulated file descriptor. It is above all real descriptors, because clients pass it to the real
-OS to query an upload's progress."""
+"""The first simulated file descriptor. Simulated descriptors must not collide with real ones, because clients
+pass descriptors to the real OS to query an upload's progress."""
 
 
 class SimListener(trio.abc.Listener[SimStream]):
@@ -63,13 +65,15 @@ class SimListener(trio.abc.Listener[SimStream]):
 
 
 class Host:
-    """The network of one boot: a :class:`~quorate.router.links.network.Network`."""
+    """Holds the sockets and listeners of one simulated process. Implements
+    :class:`~quorate.router.links.network.Network`."""
 
     def __init__(self, internet: Internet, name: str) -> None:
         self.name: Final = name
         self._internet: Final = internet
         self.sockets: Final[dict[int, SimSocket]] = {}
-        """Open sockets by descriptor. Descriptors are reused at once, as by the system."""
+        """The open sockets, keyed by descriptor. A freed descriptor is reused immediately, as in a real
+        OS."""
         self.listeners: Final[dict[int, SimListener]] = {}
         self.is_dead = False
 
@@ -109,7 +113,7 @@ class Host:
         del self.sockets[descriptor]
 
     def die(self, *, silently: bool) -> None:
-        """Ends the process; ``silently``: together with its host, so that no peer is notified."""
+        """Kills the process. With ``silently``, the whole host dies too, so that no peer is notified."""
         self.is_dead = True
         for socket in list(self.sockets.values()):
             if silently:
@@ -127,14 +131,14 @@ class Host:
 
 
 class Internet:
-    """All hosts and routes."""
+    """The simulated network, which holds all hosts and the routes between them."""
 
     def __init__(self, heap: TrioHeap, random: Random, trace: Trace) -> None:
         self.heap: Final = heap
         self.trace: Final = trace
         self.weather = Weather()
         self.shape: Shape | None = None
-        """The buffer limits of new connections. If None, each connection draws its own."""
+        """The buffer limits of new connections. If None, each connection gets random limits."""
         self.random: Final = random
         self._routes: Final[dict[tuple[str, str], Route]] = {}
         self._hosts: Final[dict[str, Host]] = {}
@@ -145,13 +149,14 @@ class Internet:
         self._connection_count = 0
 
     def host(self, name: str) -> Host:
-        """Adds the host of a new boot."""
+        """Creates and returns the host for a process that is starting. Replaces any previous host with the
+        same name."""
         self._silent.discard(name)
         self._hosts[name] = Host(self, name)
         return self._hosts[name]
 
     def kill(self, host: Host, *, silently: bool) -> None:
-        """Ends a boot."""
+        """Kills the process on ``host``. With ``silently``, the whole host dies and stops answering."""
         host.die(silently=silently)
         if silently:
             self._silent.add(host.name)
@@ -167,8 +172,8 @@ class Internet:
     # --- Faults ---------------------------------------------------------------------------------------
 
     def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
-        """Blocks traffic from the first to the second host of each pair. Cuts are counted: each needs its own
-        call of :meth:`open`."""
+        """Blocks traffic from the first to the second host of each pair. Cuts accumulate, so each cut must be
+        undone by its own call to :meth:`open`."""
         for source, target in pairs:
             self.route(source, target).cuts += 1
 
@@ -183,12 +188,13 @@ class Internet:
                         self.heap.after(self.random.randint(0, RESEND_MS), socket.advance)
 
     def refuse(self, name: str, delta: int) -> None:
-        """Makes a host refuse connections (1), or undoes that (-1)."""
+        """Makes the host ``name`` refuse connections if ``delta`` is 1. A ``delta`` of -1 undoes one such
+        call."""
         self._refusing[name] = self._refusing.get(name, 0) + delta
 
     def reset(self, pick: int, name: str | None = None) -> None:
-        """Resets a connection at both ends. ``pick`` selects it among all open connections, or among those of
-        the host ``name``."""
+        """Resets a connection at both ends. ``pick`` is an index into the open connections, taken modulo
+        their number. If ``name`` is given, only that host's connections are considered."""
         pair = self._pick_connection(pick, name)
         if pair is not None:
             self.trace("fault", f"resets {pair[0].name}")
@@ -201,8 +207,8 @@ class Internet:
                 self._break(pair)
 
     def lose(self, pick: int) -> Callable[[], None] | None:
-        """Silences a connection, chosen by ``pick``: nothing arrives any more, and neither end is notified.
-        Returns a function that notifies both."""
+        """Makes the connection chosen by ``pick`` drop all data, without notifying either end. Returns a
+        function that resets both ends, or None if no connection is open."""
         pair = self._pick_connection(pick)
         if pair is None:
             return None
@@ -228,7 +234,7 @@ class Internet:
         return self._pairs
 
     def route(self, source: str, target: str) -> Route:
-        """The route from one name to another."""
+        """Returns the route from the host ``source`` to the host ``target``, creating it on first use."""
         route = self._routes.get((source, target))
         if route is None:
             route = self._routes[source, target] = Route(
@@ -239,7 +245,8 @@ class Internet:
     # --- Connections ----------------------------------------------------------------------------------
 
     async def dial(self, source: Host, name: str, port: int) -> SimStream:
-        """Connects from a host to a port at a name. Raises ``OSError``."""
+        """Connects from the host ``source`` to ``port`` on the host ``name``. Raises ``OSError`` if that
+        fails."""
         out, back = self.route(source.name, name), self.route(name, source.name)
         await self._deliver_packet(out, name)
         if source.is_dead:
@@ -292,8 +299,8 @@ class Internet:
         return near, far
 
     async def _deliver_packet(self, route: Route, name: str) -> None:
-        """Waits until a packet has reached the host ``name``. Resends it while the route is cut or the host
-        is dead."""
+        """Waits until a packet has reached the host ``name``. Resends the packet while the route is cut or
+        the host is dead."""
         wait_ms = route.delay_ms()
         while True:
             await trio.sleep(wait_ms / 1000)

@@ -15,8 +15,8 @@ from quorate.primitives.errors import InvariantViolation
 
 
 class SimPoller:
-    """The :class:`~quorate.router.links.network.Poller` of a simulated node. The order of the callbacks is
-    random."""
+    """The :class:`~quorate.router.links.network.Poller` of a simulated node. It calls the callbacks of ready
+    sockets in random order."""
 
     def __init__(self, sockets: Mapping[int, SimSocket], random: Random) -> None:
         self._sockets: Final = sockets

@@ -1,8 +1,8 @@
 """Makes trio deterministic: the same seed gives the same run, in any process.
 
-Trio draws the order in which tasks run, breaks ties between deadlines by the addresses of objects, and
-cancels the tasks of a scope in the order of a set. Trio has a switch that makes the task order deterministic.
-During a run, this module patches trio to order deadlines and cancellations too.
+Trio has three sources of nondeterminism. It runs tasks in random order. It breaks ties between deadlines by
+object address. It cancels the tasks of a scope in set iteration order. Trio has a switch that makes the task
+order deterministic. During a run, this module patches trio to order deadlines and cancellations too.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ from trio.testing import MockClock
 from quorate.bench.verify.world.clock import Heap
 
 _ROUNDING: Final = 1e-6
-"""The fraction of a millisecond by which a jump to a deadline may fall short."""
+"""A tolerance, in milliseconds, for floating-point error. When the clock jumps to a deadline, it may land up
+to this much too early."""
 
 
 class _OrderedSet(dict[Any, None]):
-    """A set with the order of insertion."""
+    """A set that preserves insertion order."""
 
     def add(self, member: Any) -> None:
         """Appends the element unless it is present."""
@@ -65,14 +66,15 @@ def _deterministic_trio(random: Random) -> Iterator[None]:
 
 
 def run_deterministically(random: Random, heap: TrioHeap, main: Callable[[], Awaitable[None]]) -> None:
-    """Runs ``main`` on trio, in the time of ``heap`` and in an order that ``random`` draws."""
+    """Runs ``main`` on trio, using the simulated clock of ``heap``. ``random`` decides the order in which
+    tasks run."""
     with _deterministic_trio(random):
         trio.run(main, clock=heap.clock)
 
 
 class TrioHeap(Heap):
-    """The event heap of ``quorate.bench.verify.world`` on trio's clock, which jumps forward whenever all
-    tasks wait. :meth:`run` runs the events."""
+    """An event heap like the one in ``quorate.bench.verify.world``, but driven by trio's mock clock. That
+    clock jumps forward whenever all tasks are waiting. :meth:`run` runs the events."""
 
     __slots__ = ("_alarm", "clock")
 

@@ -1,10 +1,10 @@
 """Simulated sockets: the two ends of a connection, the data between them, and the ways in which each end can
 fail.
 
-As with TCP, sent data counts as in flight until the other end has read it, and its amount is limited. One
-call sends or receives at most the connection's *grain*. A cut delays data. A connection ends by a FIN after
-the last byte, by a reset, which does not overtake earlier data, or silently: then an end notices only that no
-data arrives.
+As with TCP, sent data counts as in flight until the other end has read it, and the amount in flight is
+limited. One call sends or receives at most ``grain_bytes`` bytes. Data on a blocked route is delayed, not
+lost. A connection can end in three ways. A FIN can follow the last byte. A reset can arrive, but never ahead
+of earlier data. Or the connection can fail silently, and then an end notices only that no data arrives.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ else:
     from socket import TCP_KEEPIDLE
 
 SPURIOUS_WAKE_ONE_IN: Final = 50
-"""One in this many waits for a socket is a spurious wakeup."""
+"""A wait for a socket sometimes returns although the socket is not ready. The probability is 1 divided by
+this number."""
 _KEEPALIVES: Final = (TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT)
 _OPTIONS: Final = {(SOL_SOCKET, SO_KEEPALIVE), *((IPPROTO_TCP, one) for one in _KEEPALIVES)}
 
@@ -91,8 +92,8 @@ class SimSocket:
         name: str,
         release: Callable[[int], None],
     ) -> None:
-        """``route`` leads to the other end. ``release`` is called with the descriptor when it is free
-        again."""
+        """``route`` leads to the other end. ``release`` is called with the socket's descriptor once the
+        socket is closed."""
         self.name: Final = name
         self.descriptor = -1
         self._peer_address: Final = (host, port)
@@ -106,11 +107,11 @@ class SimSocket:
         """Bytes that this end sent and the other has not read."""
         self._arrived = bytearray()
         self._ended = False
-        """The other end has finished sending."""
+        """Whether the other end has finished sending."""
         self._error: int | None = None
         self._shut = False
         self._lost = False
-        """Nothing reaches the other end any more, and neither end is notified."""
+        """Whether data sent from this end is dropped. Neither end is notified of the loss."""
         self._vanished = False
         """Whether this end's host has died."""
         self._options: dict[tuple[int, int], int] = {}
@@ -252,8 +253,8 @@ class SimSocket:
         return bool(self.descriptor >= 0 or self._in_flight)
 
     def vanish(self) -> None:
-        """Marks this end as lost with its host. If the other end sends later, it gets a reset from the host's
-        next boot."""
+        """Marks this end as gone because its host died. If the other end sends data after the host has
+        restarted, it gets a reset."""
         self._vanished = True
         self._in_flight.clear()
         self._arrived.clear()
@@ -263,13 +264,14 @@ class SimSocket:
         self.other._probe()
 
     def lose(self) -> None:
-        """Loses everything sent to the other end from now on, without notice."""
+        """Silently drops all data that this end has in flight or sends from now on."""
         self._lost = True
         self._in_flight.clear()
         self.other._probe()
 
     def _probe(self) -> None:
-        """Resets the connection if keepalives are on and the other end does not answer."""
+        """Simulates TCP keepalives. If they are on and the other end is unreachable, schedules a reset for
+        the time when the probes would time out."""
         if (self.other._lost or self.other._vanished) and self._options.get((SOL_SOCKET, SO_KEEPALIVE)):
             idle_s, interval_s, count = (self._options.get((IPPROTO_TCP, one), 7200) for one in _KEEPALIVES)
             self.route.heap.after((idle_s + interval_s * count) * 1000, partial(self.reset, errno.ETIMEDOUT))

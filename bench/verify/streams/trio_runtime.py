@@ -16,8 +16,8 @@ T = TypeVar("T")
 
 
 class TrioRuntime:
-    """See :class:`~quorate.bench.verify.workloads.runtime.Runtime`. All callers must be in one process, whose
-    monotonic clock is their common time. Without ``has_limits`` calls take as long as they need."""
+    """Implements :class:`~quorate.bench.verify.workloads.runtime.Runtime` on trio. All callers must be in one
+    process, because they share its monotonic clock. If ``has_limits`` is false, timeouts are ignored."""
 
     has_blocks = True
 

@@ -1,4 +1,4 @@
-"""A barrier, at which callers wait for each other, and work in rounds."""
+"""A workload whose callers wait for each other at a barrier, and use the barrier to work in rounds."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ ALONE_MS: Final = 2000
 
 
 class BarrierWorkload(Workload):
-    """Two parties wait for each other, and two work in rounds. No call passes before enough have begun to
-    wait, and no round ends while another party works in it. Some callers break and reset the barrier."""
+    """Tests a barrier for two parties. Callers either wait for each other, or enter a round, work and leave.
+    The workload checks that no call passes before enough calls have begun to wait. It also checks that no
+    round ends while another party is still working in it. Some callers break and reset the barrier."""
 
     NAME = "barrier"
     IS_RECORDED = True
@@ -28,10 +29,10 @@ class BarrierWorkload(Workload):
     def __init__(self, name: str = "meeting") -> None:
         super().__init__(name)
         self.passed: Final = [0] * PARTIES
-        """The number of calls that passed the barrier with each arrival number."""
+        """For each arrival number, the number of calls that passed the barrier with that number."""
         self._begun = 0
         self._working: Final[dict[int, tuple[Openers, Round]]] = {}
-        """By token: parties that have entered a round and have not begun to leave it."""
+        """The parties that have entered a round and have not begun to leave it, keyed by token."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         barrier, kind = self._barrier(client), runtime.random.randrange(12)

@@ -12,7 +12,8 @@ from quorate.bench.verify.workloads.workload import Workload
 
 
 def workloads_of(module: str) -> Iterator[type[Workload]]:
-    """The workloads that a module of this folder defines. Raises ModuleNotFoundError."""
+    """Yields the workload classes that a module in this folder defines. Raises ModuleNotFoundError if there
+    is no such module."""
     imported = import_module(f"{workloads.__name__}.{module}")
     for member in vars(imported).values():
         if (

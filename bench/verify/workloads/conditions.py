@@ -18,8 +18,8 @@ GUESSES: Final = (0, 1, 2)
 
 
 class ConditionWorkload(Workload):
-    """Every conditional write, and every one that returns the previous value, on a map, a value and a
-    counter. Only the checker judges the results."""
+    """Exercises a map, a value and a counter with all their conditional writes, and with all writes that
+    return the previous value. The workload checks nothing itself; the history checker judges the results."""
 
     NAME = "conditions"
     IS_RECORDED = True
@@ -28,7 +28,7 @@ class ConditionWorkload(Workload):
         super().__init__(name)
         self._keys = [f"k{number}" for number in range(keys)]
         self._revisions: dict[str, int] = {}
-        """By key of the map and by name of the value: the highest revision read so far."""
+        """The highest revision read so far, for each map key and for the value primitive's name."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         kind = runtime.random.randrange(4)
@@ -43,7 +43,7 @@ class ConditionWorkload(Workload):
         await attempt(runtime, runtime.random.choice(LIMITS_MS), operation)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """Reads everything once more, so that the checker has to explain the outcome."""
+        """Reads everything once more, so that the history checker also verifies the final state."""
         entries = client.map(self.name)
         for key in self._keys:
             await entries.entry(key)
@@ -111,7 +111,7 @@ def _guess(runtime: Runtime) -> int:
 
 
 def _guess_any(runtime: Runtime) -> Any:
-    """A number, or a dict with its keys in either order, which makes no difference to equality."""
+    """Returns a random number or dict. The dict's key order is random, and must not affect equality."""
     parts = [("a", 1), ("b", _guess(runtime))]
     if runtime.random.random() < 0.5:
         parts.reverse()

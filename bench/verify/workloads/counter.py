@@ -1,4 +1,4 @@
-"""A counter, whose every increment must take effect exactly once."""
+"""A workload that checks that each increment of a counter takes effect exactly once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A counter map, whose numbers must count every addition once."""
+"""A workload that checks that a counter map applies each addition exactly once."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ from quorate.router.client.openers import Openers
 
 
 class CounterMapWorkload(Workload):
-    """Increments of some keys, each of which takes effect exactly once. Other keys get every kind of change,
-    whose results only the checker judges. At the end all listings agree."""
+    """Increments some keys, and checks that each increment takes effect exactly once. Applies every kind of
+    change to other keys, and leaves those results to the history checker. At the end, checks that all ways of
+    listing the map agree."""
 
     NAME = "counter-map"
     IS_RECORDED = True

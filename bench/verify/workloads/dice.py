@@ -1,8 +1,9 @@
-"""A user's state machine that is not deterministic, so it needs feature level 16.
+"""A workload for a nondeterministic user-defined state machine. Such a state machine needs feature level 16.
 
-Each run of its code draws a number that no other run gets. Each call that changes something appends a *line*
-to a table, with that number and with what it has read. So the lines show which runs counted, and
-:class:`Replay` can check that each saw exactly the lines before it.
+Each execution of one of its methods gets a unique number. Each call that changes the state appends a record,
+called a *line*, to a table. The line holds the unique number and the data that the call read. So the lines
+show which executions took effect, and :class:`Replay` can check that each execution saw exactly the earlier
+lines.
 """
 
 from __future__ import annotations
@@ -37,22 +38,23 @@ CRATE_BYTES: Final = 360_000
 """The size of one large row. Together the rows exceed 1 MiB, so the log stores their effects in several
 parts."""
 LOAD_TURNS: Final = 800
-"""One in this many turns writes the large rows."""
+"""A workload call writes the large rows with a probability of 1 divided by this number."""
 PAGE: Final = 500
 WAIT_MS: Final = 200
 COMMANDS: Final = (*["roll"] * 4, *["count_alive"] * 3, "arm", "arm", "disarm", "take", "take", "give")
 READERS: Final = ("look", "refuse")
-"""Commands that append no line."""
+"""The commands that do not append a ``Line`` record."""
 
 
 class Runs:
-    """Counts the runs that have drawn a number, on all nodes of a simulation."""
+    """Counts the method executions that have drawn a unique number, across all nodes of a simulation."""
 
     total = 0
 
 
 def draw() -> int:
-    """Returns a new number, whose remainders look random."""
+    """Returns a new unique number. The numbers are scrambled, so that they look random modulo a small
+    value."""
     Runs.total += 1
     return Runs.total * 2_654_435_761 % (1 << 32)
 
@@ -63,22 +65,23 @@ def crate(number: int) -> bytes:
 
 
 class Line(NamedTuple):
-    """The record of one run of a method that changed the state machine."""
+    """The record of one method execution that changed the state machine."""
 
     position: int
     number: int
-    """The unique number that the run drew."""
+    """The unique number that this execution drew."""
     before: int
-    """The number of the previous line."""
+    """The ``number`` field of the previous line."""
     method: str
     subject: int
-    """The id of the call, or of the call that set the timer, or the session that has ended."""
+    """The id of the call. For a timer, the id of the call that set the timer. For ``session_ended``, the id
+    of the session."""
     seen: Any
-    """What the method has read or chosen."""
+    """The data that the method read or chose."""
 
 
 class Dice(StateMachine, version=1):
-    """Appends a :class:`Line` in each call."""
+    """A nondeterministic state machine. Each call that changes its state appends a :class:`Line` record."""
 
     head = StateTable()
     lines = StateTable()
@@ -97,7 +100,7 @@ class Dice(StateMachine, version=1):
 
     @command
     def roll(self, call: int) -> list[Any]:
-        """Scans the faces, and then adds or removes one."""
+        """Scans the ``faces`` table, and then adds or removes one of its rows."""
         number, seen = draw(), list(self.faces.values())
         if self.faces.pop(number % FACES) is None:
             self.faces[number % FACES] = number
@@ -122,21 +125,21 @@ class Dice(StateMachine, version=1):
         return self._append(draw(), "disarm", call, armed)
 
     def ring(self, call: int, number: int) -> None:
-        """Runs when a timer fires. Appends a line even if the timer should not have fired, so that the check
-        notices."""
+        """Runs when a timer fires. Appends a ``Line`` record even if the timer should not have fired, so that
+        the final check detects the error."""
         self.timers.pop(call)
         self._append(draw(), "ring", call, [number, self.now_ms])
 
     @command
     def take(self, call: int) -> list[Any]:
-        """Adds a hold of the caller."""
+        """Takes a hold for the caller's session, and counts the hold in ``holders``."""
         self.hold()
         self.holders[self.session] = self.holders.get(self.session, 0) + 1
         return self._append(draw(), "take", call, self.session)
 
     @command
     def give(self, call: int) -> list[Any]:
-        """Undoes a hold of any session, which may have ended."""
+        """Releases one hold of a randomly chosen session. That session may already have ended."""
         number, sessions, session = draw(), list(self.holders), None
         if sessions:
             session = sessions[number % len(sessions)]
@@ -147,8 +150,8 @@ class Dice(StateMachine, version=1):
 
     @command
     def count_alive(self, call: int) -> list[Any]:
-        """Records which holders are alive. If a holder's session ends meanwhile, the calls after this one
-        become stale."""
+        """Records which sessions in ``holders`` are alive. If one of these sessions ends before this call is
+        applied, the results of the calls after this one become stale."""
         return self._append(draw(), "count_alive", call, self._alive())
 
     def _alive(self) -> list[int]:
@@ -167,21 +170,21 @@ class Dice(StateMachine, version=1):
 
     @command
     def unload(self, call: int) -> list[Any]:
-        """Removes the large rows, and notes the number in each that is intact."""
+        """Removes the large rows. Records the number stored in each row whose content is intact."""
         rows = [self.crates.pop(key) for key in list(self.crates)]
         seen = [number for row in rows if row == crate(number := int.from_bytes(row[:4], "big"))]
         return self._append(draw(), "unload", call, seen)
 
     @command
     def look(self, call: int) -> list[int]:
-        """Returns the position and number of the last line. It changes nothing, but its answer can still be
-        stale."""
+        """Returns the position and number of the last ``Line`` record. This command changes nothing, but its
+        answer can still be stale."""
         return self.last()
 
     @command
     def refuse(self, call: int) -> None:
-        """Sets a timer, takes a hold and appends a line, and then refuses the command, so none of these may
-        take effect."""
+        """Sets a timer, takes a hold and appends a ``Line`` record. Then refuses the command, so none of
+        these changes may take effect."""
         position, number = self.last()
         self.after(0.001, self.ring, call, 0)
         self.hold()
@@ -195,7 +198,7 @@ class Dice(StateMachine, version=1):
 
     @query
     def page(self, start: int) -> list[Any]:
-        """Returns the lines from a position on."""
+        """Returns up to ``PAGE`` records from ``lines``, starting at position ``start``."""
         return [line for _, line in islice(self.lines.items(start), PAGE)]
 
 
@@ -203,15 +206,15 @@ register(Dice)
 
 
 class Replay:
-    """Replays the lines in order and checks each. The method ``_x`` checks the lines that the command ``x``
-    of :class:`Dice` appended."""
+    """Replays the :class:`Line` records in order, and checks each of them. For each command ``x`` of
+    :class:`Dice`, the method ``_x`` checks the records that the command appended."""
 
     def __init__(self) -> None:
         self.lines: Final[list[Line]] = []
         self.calls: Final[dict[int, Line]] = {}
         """The line of each command that took effect, by call id."""
         self.timers: Final[dict[int, Line]] = {}
-        """The lines that set the pending timers."""
+        """For each pending timer, the line that set it, keyed by call id."""
         self.holders: Counter[int] = Counter()
         self.dead: Final[set[int]] = set()
         """The sessions that some line has observed as ended."""
@@ -219,13 +222,15 @@ class Replay:
         self._crates: list[int] = []
 
     def number_at(self, position: int) -> int | None:
-        """Returns the number of a line; 0 before the first, and None after the last."""
+        """Returns the ``number`` field of the line at ``position``. Returns 0 for position 0, and None for a
+        position after the last line."""
         if position > len(self.lines):
             return None
         return self.lines[position - 1].number if position else 0
 
     def follow(self, line: Line) -> None:
-        """Checks the next line. Raises HistoryViolation."""
+        """Checks the next line and applies it to the replayed state. Raises HistoryViolation if the check
+        fails."""
         is_next = (line.position - 1, line.before) == (len(self.lines), self.number_at(len(self.lines)))
         _require(is_next, "ran on a state that never counted", line)
         _require(line.method != "refuse", "counts, but was refused", line)
@@ -286,7 +291,7 @@ def _require(holds: bool, problem: str, subject: object) -> None:
 
 
 class DiceWorkload(Workload):
-    """Calls of one :class:`Dice`, often several at once, and watches of its events."""
+    """Calls one :class:`Dice` state machine, often with several calls at once, and watches its events."""
 
     NAME = "dice"
     IS_DRAWN = False
@@ -302,9 +307,10 @@ class DiceWorkload(Workload):
         self._void: Final[list[int]] = []
         """The calls whose errors say that they had no effect."""
         self._sightings: Final[set[tuple[int, int]]] = set()
-        """The positions and numbers in events, and in the answers of calls without a line."""
+        """The (position, number) pairs of the lines that clients have observed, in events and in the answers
+        to read-only calls."""
         self._sessions: Final[dict[Openers, set[int]]] = {}
-        """By client: the sessions that took a hold."""
+        """For each client, the sessions that took a hold."""
         self._ending: Final[set[int]] = set()
         """The sessions of clients that died."""
 
@@ -368,8 +374,8 @@ class DiceWorkload(Workload):
         self._ending.update(self._sessions.pop(client, ()))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        """Waits until all timers have run, and all ended holders are released. A lost timer or release makes
-        this hang."""
+        """Waits until all timers have fired and the holds of all ended sessions are released. Then checks the
+        results. If a timer or a release was lost, this method hangs."""
         machine, replay = client.machine(self.name, kind=Dice), Replay()
         while True:
             answered = len(self._answers)

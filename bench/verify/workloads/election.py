@@ -1,4 +1,4 @@
-"""An election, whose leaders change a fenced number."""
+"""A workload for an election. Each leader updates a number that is protected by its fencing token."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from quorate.router.client.openers import Openers
 
 
 class ElectionWorkload(LockWorkload):
-    """Contention for one leadership, used like a lock. Some callers ask who leads, or promote a candidate.
-    The terms that they see only grow."""
+    """Callers compete for one leadership, and use it like a lock. Some callers ask who leads, or promote a
+    candidate. The terms that callers see must never decrease."""
 
     NAME = "election"
 

@@ -1,4 +1,5 @@
-"""The key space of etcd's clients: transactions with etcd's revisions, and entries that end with leases."""
+"""A workload for the key space that etcd clients use. It covers transactions with etcd revisions, and entries
+that expire with their leases."""
 
 from __future__ import annotations
 
@@ -44,7 +45,7 @@ class EtcdWorkload(Workload):
     """Transactions, reads of earlier revisions and compactions.
 
     At the end, a watch of the whole history reconstructs the entries at each revision. Every result must
-    agree with that, and the revisions must have no gaps."""
+    agree with the reconstructed entries, and the revisions must have no gaps."""
 
     NAME = "etcd"
 
@@ -82,7 +83,7 @@ class EtcdWorkload(Workload):
         return b"%d" % self._value
 
     async def _exchange(self, entries: Etcd, runtime: Runtime) -> None:
-        """Reads two entries, and changes both if no other caller has done so."""
+        """Reads two entries, and then changes both unless another caller has changed either in between."""
         first_key, second_key = runtime.random.sample(KEYS, 2)
         seen = await self._transact(
             entries, runtime, EtcdTransaction((), (EtcdRange(first_key), EtcdRange(second_key)))
@@ -198,7 +199,8 @@ def _is_result_possible(
 
 
 class EtcdEntryWorkload(Workload):
-    """Puts, conditional replaces, removals and reads of single keys, judged by their revisions."""
+    """Puts, conditionally replaces, removes and reads single keys. Checks that the returned revisions agree
+    with real time."""
 
     NAME = "etcd-entries"
     IS_RECORDED = True
@@ -238,8 +240,7 @@ class EtcdEntryWorkload(Workload):
 
 
 class EtcdLeaseWorkload(Workload):
-    """Entries attached to leases, which must disappear when the lease is revoked or expires. No entry may
-    outlive its lease."""
+    """Attaches entries to leases. An entry must disappear when its lease is revoked or expires."""
 
     NAME = "etcd-lease"
     TTL_S: Final = 2

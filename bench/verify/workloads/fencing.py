@@ -35,10 +35,12 @@ class _Guard(NamedTuple):
 
 
 class FencingWorkload(Workload):
-    """Each holder reads an entry, works, and replaces the entry in a transaction with its grant's check.
+    """Each holder of a grant reads an entry, pauses, and then replaces the entry. The write is in a
+    transaction that also checks that the grant is still held.
 
-    The history has each transaction as a ``check`` of the grant, so the checker finds any transaction that
-    took effect without the grant. The workload finds lost updates, and refused writes that took effect.
+    The history records each transaction as a ``check`` of the grant, so the checker finds any transaction
+    that took effect without the grant. The workload itself detects lost updates, and writes that were refused
+    but took effect anyway.
     """
 
     NAME = "fencing"
@@ -48,7 +50,7 @@ class FencingWorkload(Workload):
     def __init__(self, name: str = "fencing") -> None:
         super().__init__(name)
         self.counts: Final[Counter[str]] = Counter()
-        """How many transactions were ``written``, and how many ``refused``."""
+        """The number of transactions with each outcome: ``written`` or ``refused``."""
         self._refused_values: Final[set[str]] = set()
         self._read_values: Final[set[str | None]] = set()
         self._overwritten: Final[list[str]] = []
@@ -73,7 +75,7 @@ class FencingWorkload(Workload):
     def _open_guards(self, client: Openers) -> list[_Guard]:
         colocated = Together(client, self.name)
         data = colocated.map("data")
-        # The methods of a recording client's own handles cannot be steps.
+        # Open unrecorded handles: the methods of a recording handle cannot be used as transaction steps.
         plain_map: Any = Openers.open(client, "map", f"{self.name} map")
         sorted_map: Any = Openers.open(client, "sorted_map", f"{self.name} sorted map", partitions=3)
         return [

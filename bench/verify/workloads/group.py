@@ -1,4 +1,5 @@
-"""A group of clients, whose members see each other and handle each other's messages."""
+"""A workload for the group primitive. Clients join a group, list its members and handle each other's
+messages."""
 
 from __future__ import annotations
 
@@ -19,9 +20,9 @@ EMPTY_TIMEOUT_MS: Final = 30_000
 
 
 class GroupWorkload(LockWorkload):
-    """Some callers contend to join under the same id, which works like a lock. Others join with ids of their
-    own, are listed as long as their leases are valid, and handle messages. Each message is acknowledged at
-    most once, and its sender gets the reply of the member that handled it."""
+    """Some callers compete to join under the same id, which works like a lock. Other callers join with unique
+    ids and handle messages. A member must be listed as long as its lease is valid. Each message must be
+    acknowledged at most once, and its sender must get the reply of the member that handled it."""
 
     NAME = "group"
 
@@ -30,7 +31,8 @@ class GroupWorkload(LockWorkload):
         self._sent = 0
         self._joined = 0
         self._handled: dict[int, set[object]] = {}
-        """By message: the ids of the members that replied to it, whether or not the sender got the reply."""
+        """For each message number, the ids of the members that replied, whether or not the sender got the
+        reply."""
         self._acknowledged: set[int] = set()
         """Messages whose acknowledgement was accepted."""
 

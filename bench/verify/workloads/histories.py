@@ -1,8 +1,8 @@
 """Records calls and their results, and checks that a correct cluster could have returned those results.
 
 A call of unknown outcome stays open for ever: it may take effect once, at any time after it began. Some
-results are positions (a revision, a counter's value) that order all changes of an object. Then the object is
-linearizable if that order agrees with real time.
+results are positions (a revision, a counter's value) that order all changes of an object. An object with such
+results is linearizable if their order agrees with real time.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class History:
 
     @property
     def operations(self) -> list[Operation]:
-        """All calls but the refused ones."""
+        """The recorded calls, except those that were refused."""
         return [operation for operation in self._operations if not operation.is_void]
 
     def begin(self, runtime: Runtime, label: str, *, writes: bool) -> Operation:
@@ -63,7 +63,8 @@ class History:
 
 
 def raise_if_final(error: QuorateError, about: object = "") -> None:
-    """Raises HistoryViolation unless faults can explain the error. ``about`` begins the message."""
+    """Raises HistoryViolation unless the error is a transient one that faults can cause. ``about`` is a
+    prefix for the violation's message."""
     if error.retry is Retry.NEVER:
         raise HistoryViolation(f"{about}{': ' if about else ''}{type(error).__name__}: {error}") from error
 
@@ -105,8 +106,9 @@ async def complete(
 
 
 def check_real_time(operations: Iterable[Operation]) -> None:
-    """Checks that each call has a higher position than every call that ended before it began; a read may have
-    the same one. Raises HistoryViolation."""
+    """Checks that the calls' positions agree with real time. A write must have a higher position than every
+    call that ended before the write began. A read may also have an equal position. Raises
+    HistoryViolation."""
     positioned = [operation for operation in operations if operation.position is not None]
     ended = sorted((one for one in positioned if one.ended_ms is not None), key=lambda one: one.ended_ms or 0)
     highest: Operation | None = None
@@ -124,7 +126,7 @@ def check_real_time(operations: Iterable[Operation]) -> None:
 
 def check_increments(name: str, operations: list[Operation], final: int) -> None:
     """Checks that every increment of a number took effect exactly once. An increment's position is the value
-    that it returned, and ``final`` is the number at the end. Raises HistoryViolation."""
+    that it returned. ``final`` is the number's value at the end of the run. Raises HistoryViolation."""
     increments = [operation for operation in operations if operation.writes]
     values = sorted(require_position(operation) for operation in increments if operation.position is not None)
     for value, next_value in pairwise(values):

@@ -1,4 +1,4 @@
-"""An id generator, whose ids are unique among all callers."""
+"""A workload that checks that an id generator's ids are unique among all callers."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ BLOCK: Final = 4
 
 
 class IdGeneratorWorkload(Workload):
-    """Callers take ids singly, from blocks that their clients fetch, or several at once. No id may be issued
-    twice."""
+    """Callers take either one id or several ids at once. Single ids come from a block that the client has
+    fetched. No id may be issued twice."""
 
     NAME = "id_generator"
     IS_RECORDED = True

@@ -1,4 +1,4 @@
-"""Key spaces: transactions, earlier revisions, and leases."""
+"""Workloads for key spaces. They cover transactions, reads of earlier revisions, and leases."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ from quorate.primitives.wire.codec import encode_key
 from quorate.router.client.openers import Openers
 
 RANGE_SIZE: Final = 12
-"""A number of entries large enough that they are removed as a range, not one by one."""
+"""The number of entries in a bulk write. It is large enough that the entries are removed as a range, not one
+by one."""
 KEPT_REVISIONS: Final = 300
 """Roughly how many revisions a compaction keeps."""
 
@@ -46,10 +47,11 @@ def _to_model_entry(key: str, entry: KvEntry) -> Entry:
 
 
 class KvWorkload(Workload):
-    """Transactions, each with the revision at which it took effect, and reads of earlier revisions.
+    """Runs transactions, records the revision at which each took effect, and reads earlier revisions.
 
     At the end, a watch replays the whole history to reconstruct the entries at each revision. Every result
-    must agree with that: whether checks held, what steps read, and listings of earlier revisions.
+    must agree with the reconstructed entries. This covers the outcomes of conditions, the values that steps
+    read, and the listings of earlier revisions.
     """
 
     NAME = "kv"
@@ -86,7 +88,7 @@ class KvWorkload(Workload):
             await attempt(runtime, None, lambda: entries.compact(revision))
 
     async def _exchange(self, entries: Kv, runtime: Runtime) -> None:
-        """Reads two entries, and changes both if no other caller has done so."""
+        """Reads two entries, and then changes both unless another caller has changed either in between."""
         first_key, second_key = runtime.random.sample(self._keys, 2)
         read_result = await self._transact(entries, runtime, [], [Get(first_key), Get(second_key)])
         if read_result is None:
@@ -227,8 +229,8 @@ class _States:
 
 
 class KvLeaseWorkload(Workload):
-    """Entries that are attached to a lease, which ends when it is revoked, when its TTL expires, or when its
-    client dies. No entry may outlive its lease."""
+    """Attaches entries to leases, and checks that no entry outlives its lease. A lease ends when it is
+    revoked, when its TTL expires, or when its client dies."""
 
     NAME = "kv-lease"
     TTL_MS: Final = 2000
@@ -239,7 +241,7 @@ class KvLeaseWorkload(Workload):
         self._must_expire: set[int] = set()
         """Leases that must have expired before the final check completes."""
         self._session_leases: dict[Openers, list[int]] = {}
-        """By client: the leases that end when that client dies."""
+        """For each client, the leases that end when the client dies."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, dice = client.kv(self.name), runtime.random.randrange(10)
@@ -284,8 +286,8 @@ class KvLeaseWorkload(Workload):
     async def _fill(
         self, entries: Kv, prefix: str, count: int, lease: int, may_have_ended: Callable[[], bool]
     ) -> bool:
-        """Puts entries that are attached to the lease. Returns False if the cluster refused them and the
-        lease may have ended."""
+        """Puts ``count`` entries that are attached to the lease, and returns True. If the cluster refuses
+        them, returns False if the lease may have ended, and raises the error otherwise."""
         try:
             await entries.transact([], [Put(f"{prefix}{number}", lease, lease) for number in range(count)])
         except CommandRefused:

@@ -1,4 +1,4 @@
-"""A latch, which lets callers pass when its count is 0."""
+"""A workload for a latch. A latch lets waiting callers pass when its count is 0."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ COUNT_MAX: Final = 4
 
 
 class LatchWorkload(Workload):
-    """Callers count down, wait, read the count, and reset it. The model checks the history. At the end, all
-    waiters must pass together, and none early."""
+    """Callers count the latch down, wait for it, read its count, and reset it. The history checker compares
+    the calls with a model. At the end, all waiters must pass together, and no waiter may pass early."""
 
     NAME = "latch"
     IS_RECORDED = True
@@ -49,7 +49,7 @@ class LatchWorkload(Workload):
             passed.append(True)
 
         async def count_down() -> None:
-            while len(passed) < 2:  # A call of unknown outcome may set the count once more.
+            while len(passed) < 2:  # Repeat, because a delayed reset from earlier may set the count again.
                 await latch.count_down(COUNT_MAX)
                 await runtime.sleep_ms(50)
 

@@ -1,4 +1,4 @@
-"""A list, appended to and popped from its head."""
+"""A workload that appends to a list and pops from its head."""
 
 from __future__ import annotations
 

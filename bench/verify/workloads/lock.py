@@ -1,4 +1,4 @@
-"""A lock, whose holders change a fenced number."""
+"""A workload for a lock. Each holder updates a number that is protected by its fencing token."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from quorate.primitives.handles.holding import Held
 from quorate.router.client.openers import Openers
 
 HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)
-"""States of a grant that exclude any other holder."""
+"""The states in which a grant still counts as held, so that no other client may hold the lock."""
 
 
 class FencedNumber:
-    """A number outside the cluster that a lock guards. It refuses fencing tokens below the highest that it
-    has seen."""
+    """A number that is stored outside the cluster and guarded by a lock. It rejects any fencing token that is
+    lower than the highest token it has seen."""
 
     __slots__ = ("changes", "number", "token")
 
@@ -36,7 +36,7 @@ class FencedNumber:
         return self.number
 
     def write(self, token: int, number: int) -> bool:
-        """Sets the number; False if the token is outdated."""
+        """Sets the number and returns True. Returns False if the token is outdated."""
         if token < self.token:
             return False
         self.token = token
@@ -46,7 +46,8 @@ class FencedNumber:
 
 
 class LockWorkload(Workload):
-    """Contention for one lock. Each holder reads a fenced number, and increments it before the release."""
+    """Callers compete for one lock. Each holder reads a fenced number, and increments it before releasing the
+    lock."""
 
     NAME = "lock"
     IS_RECORDED = True
@@ -57,7 +58,7 @@ class LockWorkload(Workload):
         self.grants = 0
         self._last_token = 0
         self._holders: dict[int, tuple[Openers, Held]] = {}
-        """By token, the grants whose release has not begun, each with its client."""
+        """Maps a token to (client, grant), for each grant whose release has not begun."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         limit = runtime.random.choice((100, 1000, 10_000, 60_000))
@@ -84,8 +85,8 @@ class LockWorkload(Workload):
             del self._holders[token]
 
     async def _acquire(self, client: Openers, wait: bool) -> Held | None:
-        """Acquires the lock and returns the grant. Returns None if it was refused, which may happen only
-        without ``wait``."""
+        """Acquires the lock and returns the grant. Returns None if ``wait`` is false and the lock is not
+        free."""
         lock = client.lock(self.name)
         return await (lock.acquire() if wait else lock.try_acquire())
 
@@ -97,7 +98,8 @@ class LockWorkload(Workload):
         self._holders[grant.token] = (client, grant)
 
     def _check_grant(self, grant: Held, others: list[Held]) -> None:
-        """Raises HistoryViolation if the grant cannot have been given while ``others`` are held."""
+        """Checks a new grant against ``others``, the grants that are still held. Raises HistoryViolation if
+        they conflict, or if the new token is not higher than the previous token."""
         for other in others:
             raise HistoryViolation(
                 f"{self.name}: {grant.token} is granted while {other.token} is {other.state}"

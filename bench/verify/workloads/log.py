@@ -1,5 +1,5 @@
-"""Workloads for logs. All readers must see the same entries, and no consumer may miss an entry without being
-told."""
+"""Workloads for logs. All readers must see the same entries. A consumer that misses entries must get an
+error."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ CONSUMERS: Final = 3
 
 
 class LogWorkload(Workload):
-    """Appends, reads, and consumers that stop and resume.
+    """Appends to a log, reads it, and runs consumers that stop and resume.
 
-    Indexes agree with real time. All calls see the same value at an index. A consumer gets each entry, in
-    order, and skips none when it resumes.
+    The order of indexes must agree with real time. All calls must see the same value at an index. A consumer
+    must get every entry in order, even after it resumes.
     """
 
     NAME = "log"
@@ -37,7 +37,7 @@ class LogWorkload(Workload):
         self._values: dict[int, int] = {}
         """The entry that was seen at each index."""
         self._next_indexes = dict.fromkeys([f"consumer {number}" for number in range(CONSUMERS)], 0)
-        """By consumer, the index after the last entry that it got."""
+        """For each consumer, the index after the last entry that it received."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         log = client.log(self.name)
@@ -112,7 +112,8 @@ class LogWorkload(Workload):
 
 
 class RetentionWorkload(LogWorkload):
-    """A log that keeps a few entries. A consumer learns exactly what it missed."""
+    """Tests a log that retains only a few entries. A consumer that falls behind must be told exactly which
+    entries it missed."""
 
     NAME = "retention"
     IS_RECORDED = False

@@ -1,4 +1,5 @@
-"""A map: its entries as registers, the locks of its keys, and entries that end with a session."""
+"""Workloads for maps. They test entries as registers, locks on keys, and entries that are tied to a
+session."""
 
 from __future__ import annotations
 
@@ -23,21 +24,22 @@ from quorate.router.client.openers import Openers
 
 
 class Registers(Protocol):
-    """Values by name, each with the revision of its last change: the part of a map that
-    :class:`RegisterWorkload` uses."""
+    """The part of the map interface that :class:`RegisterWorkload` uses. Each key has a value and the
+    revision of its last change."""
 
     async def put(self, key: str, value: Value) -> int:
         """Sets a value; returns its revision."""
 
     async def replace(self, key: str, value: Value, *, revision: int) -> bool:
-        """Sets a value if it still has that revision; returns whether it had."""
+        """Sets the value if the entry still has ``revision``. Returns whether the value was set."""
 
     async def entry(self, key: str) -> Entry | None:
         """Returns a value with its revision, or None if the key is absent."""
 
 
 class RegisterWorkload(Workload):
-    """Puts, conditional replaces and reads of a few entries of a map, judged by their revisions."""
+    """Puts, conditionally replaces and reads a few entries of a map. Checks the results by their
+    revisions."""
 
     NAME = "register"
     IS_RECORDED = True
@@ -48,9 +50,9 @@ class RegisterWorkload(Workload):
         self._keys = [f"k{number}" for number in range(keys)]
         self._histories = {key: History() for key in self._keys}
         self._written: dict[int, tuple[str, Operation]] = {}
-        """By value, each of which is written once: the key and the call that writes it."""
+        """Maps each written value to its key and the call that wrote it. No value is written twice."""
         self._replaced: dict[int, int] = {}
-        """By value: the revision on which its successful replace was conditional."""
+        """Maps each value that a successful ``replace`` wrote to the revision that the call expected."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         registers = self._open(client)
@@ -153,7 +155,7 @@ class KeyLockWorkload(LockWorkload):
 
 
 class PresenceWorkload(Workload):
-    """Entries that end with the session that put them. Those of dead clients must disappear."""
+    """Puts entries that are tied to the client's session. The entries of dead clients must disappear."""
 
     NAME = "presence"
 

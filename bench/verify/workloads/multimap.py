@@ -1,4 +1,4 @@
-"""A multimap, whose keys gain and lose values."""
+"""A workload that adds values to the keys of a multimap, and removes them."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from quorate.router.client.openers import Openers
 
 
 class MultimapWorkload(Workload):
-    """Puts unique values under one key, where they must keep the order of the calls. Other keys get every
-    kind of change, and only the checker judges those results. At the end all listings must agree."""
+    """Puts unique values under one key, and checks that they are stored in the order of the calls. Applies
+    every kind of change to other keys, and leaves those results to the history checker. At the end, checks
+    that all ways of listing the multimap agree."""
 
     NAME = "multimap"
     IS_RECORDED = True
@@ -24,13 +25,14 @@ class MultimapWorkload(Workload):
         super().__init__(name)
         self._history = History()
         self._puts: list[Operation] = []
-        """By value: the call that put it to the key "kept"."""
+        """The calls that put a value under the key "kept", indexed by that value."""
         self._other_keys = [f"changed {number}" for number in range(keys)]
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         multimap = client.multimap(self.name, pinned=True)
         if runtime.random.randrange(4):
-            # Few timeouts: the checker tries each call of unknown outcome at every place in the order.
+            # Time out rarely, because the checker must try each call of unknown outcome at every place in the
+            # order.
             limit_ms = 2000 if runtime.random.randrange(8) == 0 else None
             await attempt(runtime, limit_ms, self._pick_operation(multimap, runtime))
             return

@@ -1,4 +1,4 @@
-"""Names that are created, deleted and created again by several clients at once."""
+"""A workload in which several clients concurrently create, delete and recreate maps with the same names."""
 
 from __future__ import annotations
 
@@ -44,15 +44,16 @@ class _MapHistory:
 
 
 class NamesWorkload(Workload):
-    """Puts into and reads of maps that any caller may delete at any time. No read after a deletion returns an
-    entry from before it. An entry put after a deletion is there until the next deletion."""
+    """Writes to and reads from maps that any caller may delete at any time. A read after a deletion must not
+    return an entry that was put before the deletion. An entry that is put after a deletion must remain until
+    the next deletion."""
 
     NAME = "names"
 
     def __init__(self) -> None:
         super().__init__()
         self.deleted = 0
-        """Deletions of a map that existed."""
+        """The number of deletions that found an existing map."""
         self._histories = {name: _MapHistory() for name in NAMES}
         self._values = 0
 

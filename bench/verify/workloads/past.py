@@ -1,4 +1,4 @@
-"""Leases, compaction, retention and the listings of watches: on key spaces, logs and trees."""
+"""Tests leases, compaction, retention and the initial listings of watches, on key spaces, logs and trees."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from quorate.primitives.types.etcd.wire import (
 from quorate.router.client.openers import Openers
 
 LARGE_TURN: Final = 20
-"""The number of the one call of this workload that fills a large key space."""
+"""The workload fills a large key space once, in the call with this sequence number."""
 
 
 async def _list_by_watch(handle: Any) -> list[Any]:
@@ -67,7 +67,8 @@ _METHODS: Final[dict[str, Callable[..., Any]]] = {
     "etcd range": lambda etcd, revision: etcd.range(revision=revision),
     "etcd size": lambda etcd, revision: etcd.size(revision=revision),
 }
-"""Implements the recorded operations that are not simply a handle's method with positional arguments."""
+"""The implementations of recorded operations, keyed by "type operation". An operation that is not listed here
+simply calls the handle's method with positional arguments."""
 
 
 class _RecordedObject:
@@ -75,7 +76,8 @@ class _RecordedObject:
 
     def __init__(self, client: Openers, runtime: Runtime, kind: str, name: str) -> None:
         self._client: Final = client
-        self._handle: Final = Openers.open(client, kind, name)  # A recording handle leaves these calls out.
+        # A recording handle would not record these calls.
+        self._handle: Final = Openers.open(client, kind, name)
         self.runtime: Final = runtime
 
     async def call(self, op: str, *args: Any, limit_ms: int | None = None) -> Any:
@@ -143,7 +145,7 @@ async def _exercise_etcd(etcd: _RecordedObject, n: int) -> None:
     await etcd.call("grant", TTL_SECONDS + n, n)
     if put is None:
         return
-    # Comparing the values of a range makes a transaction a large one, which needs an event loop.
+    # A check on the values of a range makes this a large transaction, which needs an event loop.
     end = b"c" if trio.lowlevel.in_trio_task() else b""
     check = EtcdCheck(b"a", EtcdTarget.VALUE, EtcdRelation.EQUAL, number=0, value=value, range_end=end)
     await etcd.call_in_random_order(
@@ -159,7 +161,8 @@ async def _exercise_etcd(etcd: _RecordedObject, n: int) -> None:
 
 
 async def _exercise_large_etcd(etcd: _RecordedObject) -> None:
-    """Removes more entries than one query counts, and compacts while the client is still counting them."""
+    """Removes more entries than a single query can count, and compacts while the client is still counting the
+    removed entries."""
     for first in range(0, SCANNED_MAX + 1, WIDTH_MAX):
         last = await etcd.call(
             "transact", [], [EtcdPut(b"%d" % (first + offset)) for offset in range(WIDTH_MAX)]
@@ -186,9 +189,10 @@ _SCRIPTS: Final = (
 
 
 class PastWorkload(ScriptedWorkload):
-    """Cycles through the types, with a few callers on each new object. Only the checker judges the results.
+    """Cycles through the primitive types. Each new object gets a few callers. The history checker alone
+    judges the results.
 
-    It leaves out etcd's large transactions where there is no event loop, as in ``quorate simulate``.
+    The workload skips etcd's large transactions if there is no event loop, as in ``quorate simulate``.
     """
 
     NAME = "past"

@@ -1,4 +1,4 @@
-"""Queues, which must deliver each element at most once and in order."""
+"""Workloads for queues. A queue must deliver each element at most once and in order."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.router.client.openers import Openers
 
 DRAIN_PAUSE_MS: Final = 200
 PUT_BACK_MS: Final = 4000
-"""How long the final check waits for elements that cancelled calls took and put back."""
+"""How long the final check waits for cancelled calls to put back the elements that they took."""
 
 
 class _Element:
@@ -29,15 +29,15 @@ class _Element:
 
 
 class QueueWorkload(Workload):
-    """Elements offered, polled and taken. Each is delivered at most once, and the elements left at the end
-    are in the order of their offers. Elements may only be missing if a call of unknown outcome can have taken
-    them."""
+    """Offers, polls and takes elements. Each element must be delivered at most once. The elements that remain
+    at the end must be in the order of their offers. An element may be missing only if a call of unknown
+    outcome could have taken it."""
 
     NAME = "queue"
     IS_RECORDED = True
     TAKE_LIMITS_MS: ClassVar[tuple[int, ...]] = (2, 5, 10, 20, 300, 2000, 10_000)
     OFFER_SIZES: ClassVar[tuple[int, ...]] = (1, 1, 1, 4)
-    """How many elements a call offers."""
+    """The possible numbers of elements that one call offers."""
 
     def __init__(self, name: str = "jobs") -> None:
         super().__init__(name)
@@ -48,7 +48,8 @@ class QueueWorkload(Workload):
         self._void: set[int] = set()
         """Elements whose offers were refused."""
         self._uncertain_takes = 0
-        """How many calls may have taken an element: those in progress and those of unknown outcome."""
+        """The number of calls that may have taken an element, because they are in progress or their outcome
+        is unknown."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         if runtime.random.randrange(9) < 5:
@@ -72,7 +73,8 @@ class QueueWorkload(Workload):
         self._check_order(drained)
 
     def _check_order(self, drained: list[int]) -> None:
-        """Checks the order of the last elements, unless some may have been put back meanwhile."""
+        """Checks that the elements drained at the end came in the order of their offers. Skips the check if
+        cancelled calls may have put elements back."""
         latest_begun_ms = 0
         for element in drained:
             record = self._elements[element]
@@ -141,15 +143,15 @@ class QueueWorkload(Workload):
             await queue.offer_many(elements)
 
     async def _pop_first(self, client: Openers, *, wait: bool) -> int | None:
-        """Takes the first element; None if there is none and the call does not ``wait``."""
+        """Takes and returns the first element. Returns None if the queue is empty and ``wait`` is false."""
         queue = self._open_queue(client)
         element: int | None = await (queue.take() if wait else queue.poll())
         return element
 
 
 class BoundedQueueWorkload(QueueWorkload):
-    """A queue with a small capacity. It refuses an offer only if it can have been full, and never holds more
-    elements than its capacity, except those that cancelled calls put back."""
+    """Tests a queue with a small capacity. The queue may refuse an offer only if it could have been full. It
+    must not exceed its capacity, except through elements that cancelled calls put back."""
 
     NAME = "bounded"
     TAKE_LIMITS_MS = (2000, 10_000)

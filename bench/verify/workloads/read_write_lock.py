@@ -1,4 +1,4 @@
-"""A read-write lock, which guards a number that writers change and readers read."""
+"""A workload for a read-write lock. The lock guards a number that writers change and readers read."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ReadWriteLockWorkload(LockWorkload):
         super().__init__(name)
         self._request_count = 0
         self._writers: Final[dict[int, Held]] = {}
-        """By token, the grants for writing that were not downgraded."""
+        """The write grants that have not been downgraded, keyed by token."""
 
     async def _acquire(self, client: Openers, wait: bool) -> Held | None:
         lock = client.read_write_lock(self.name)
@@ -58,8 +58,8 @@ class ReadWriteLockWorkload(LockWorkload):
             del self._writers[grant.token]
             if not await attempt(runtime, None, cast(WriteGrant, grant).downgrade):
                 return
-        # This read makes the fenced number reject earlier writers that have not noticed that they lost the
-        # lock.
+        # An earlier writer may not have noticed that it lost the lock. This read makes the fenced number
+        # reject that writer's token.
         self.guarded.read(grant.token)
         before = self.guarded.number
         await runtime.sleep_ms(runtime.random.choice((0, 5, 50, 400, 3000)))

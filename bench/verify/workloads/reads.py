@@ -21,20 +21,20 @@ SHARED_POSITIONS_MAX: Final = 50
 
 
 class SharedPosition(NamedTuple):
-    """A position that a client shared for causal reads, and the revisions that it had seen by then, by
-    key."""
+    """A position that a client shared for causal reads. ``seen`` holds the latest revision of each key that
+    the client had seen when it shared the position."""
 
     position: Position
     seen: dict[str, int]
 
 
 class ReadWorkload(Workload):
-    """Puts and reads of a few entries, at all consistency levels. An answer must include
+    """Puts and reads a few entries, at all consistency levels. A read must reflect these changes:
 
-    - at every level, all that earlier calls of its client returned;
-    - causal: everything that the position's source client had seen by then;
-    - stale: all puts that ended ``max_age`` before the query began; linearizable: all that ended before it
-      began.
+    - at every level: everything that the same client's earlier calls returned;
+    - causal: everything that another client had seen when it shared the position;
+    - stale: all puts that ended ``max_age`` before the query began; linearizable: all puts that ended before
+      the query began.
     """
 
     NAME = "reads"
@@ -47,7 +47,7 @@ class ReadWorkload(Workload):
         self._keys = [f"k{number}" for number in range(keys)]
         self._seen: dict[Openers, dict[str, int]] = {}
         self._acknowledged_puts: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
-        """By key: the end time and revision of each acknowledged put, ordered by end time."""
+        """For each key, the end time and revision of each acknowledged put, ordered by end time."""
         self._shared_positions: list[SharedPosition] = []
         self._values = 0
 

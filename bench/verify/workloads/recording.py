@@ -29,10 +29,10 @@ _LEVELS: Final = {
     Read.CAUSAL: "sequential",
 }
 """The name of each consistency level in a history. A causal read is at least sequential, so it is recorded as
-that."""
+sequential."""
 _SINGLE_ELEMENT_OPS: Final = {"add_all": "add", "discard_all": "remove"}
-"""Maps set methods that take a list to the single-element operation that a call with one element is recorded
-as."""
+"""Maps each bulk method of a set to its single-element operation. A bulk call with one element is recorded as
+that operation."""
 _OTHER_NAMES: Final = {"stand": "campaign"}
 """Methods whose operation has a different name in a history."""
 
@@ -61,11 +61,12 @@ def describe_history_line(line: str) -> tuple[str, str] | None:
 class RecordingClient(Openers):
     """Opens handles through the ``port`` of an existing client, and records their calls.
 
-    ``names`` are the objects to record; a name also covers every name that starts with it and ``/``. Every
-    change of a recorded object must be recorded, so other clients must record theirs in the same history.
+    ``names`` lists the objects to record. The name ``x`` also covers all names that start with ``x/``. Every
+    change of a recorded object must be recorded, so other clients must record their calls in the same
+    history.
 
-    ``granted`` is called with each lock or leadership. It must call :meth:`Recorder.expire` before the lease
-    of the grant can be lost.
+    ``granted`` is called with each new grant of a lock or leadership. That callback must call
+    :meth:`Recorder.expire` before the lease of the grant can be lost.
     """
 
     def __init__(
@@ -83,7 +84,7 @@ class RecordingClient(Openers):
         self._names: Final = frozenset(names)
         self.granted: Final = granted
         self._idle_processes: list[str] = []
-        """Names of processes that have no call open."""
+        """The names of the history's logical processes that have no call in progress."""
         self._process_count = 0
         self._watches = 0
 
@@ -93,8 +94,8 @@ class RecordingClient(Openers):
 
     def wrap_handle(self, handle: Handle, permits: int | None = None) -> Handle:
         """Returns a recording wrapper for the handle, or the handle itself if its name is not recorded.
-        ``permits`` is the initial size of a semaphore. Co-located primitives are not wrapped: they count as
-        one object, whose workload calls :meth:`record`."""
+        ``permits`` is the initial size of a semaphore. Co-located primitives are not wrapped, because they
+        count as one object. Their workload calls :meth:`record` itself."""
         if handle.name.partition("/")[0] not in self._names or handle.together is not None:
             return handle
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
@@ -159,7 +160,7 @@ class RecordingClient(Openers):
 
 
 def _is_void(error: BaseException) -> bool:
-    """Whether the call certainly took no effect: it was refused."""
+    """Whether the error means that the call was refused, and so certainly had no effect."""
     if isinstance(error, QuorateError):
         return error.retry is not Retry.AMBIGUOUS
     return isinstance(error, ValueError | TypeError | LookupError)
@@ -170,7 +171,8 @@ def _format_error(error: BaseException) -> str:
 
 
 class _RecordedHandle:
-    """A handle that records its calls. Operations on all partitions are not atomic, and are not recorded."""
+    """A handle that records its calls. Operations that span all partitions are not recorded, because they are
+    not atomic."""
 
     def __init__(self, client: RecordingClient, handle: Any, extra_fields: dict[str, Any]) -> None:
         self._client = client
@@ -265,7 +267,7 @@ class _RecordedWatch:
 
 
 class _Unsure(Exception):
-    """The call returned, but does not say whether it took effect."""
+    """Raised when a call returned, but its result does not show whether it took effect."""
 
 
 class _RecordedGrant:
@@ -312,7 +314,7 @@ class _RecordedGrant:
 
 
 class _RecordedTask:
-    """A task that records how its worker finishes it."""
+    """Wraps a work queue's task, and records the calls with which the worker finishes the task."""
 
     def __init__(self, client: RecordingClient, task: Task, name: str) -> None:
         self._client = client

@@ -17,7 +17,7 @@ class Runtime(Protocol):
     """Provides time, randomness and concurrency to one caller, either from the simulator or from trio."""
 
     has_blocks: bool
-    """Whether ``async with grant:`` works, which needs an event loop."""
+    """Whether the runtime supports ``async with grant:`` blocks. Such blocks need an event loop."""
 
     @property
     def random(self) -> Random:

@@ -1,4 +1,4 @@
-"""A semaphore workload: the permits held must never exceed the semaphore's largest size."""
+"""A workload for a semaphore. The number of held permits must never exceed the semaphore's largest size."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.primitives.types.semaphore.handle import Permit, Semaphore
 from quorate.router.client.openers import Openers
 
 SIZES: Final = (3, 4, 5)
-"""The sizes that callers resize the semaphore to. It is created with the first."""
+"""The sizes to which callers resize the semaphore. The semaphore is created with the first size."""
 
 
 class SemaphoreWorkload(LockWorkload):

@@ -1,4 +1,4 @@
-"""A set, whose elements come and go."""
+"""A workload that adds elements to a set and removes them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ class _ElementCounts:
     """How many calls reported that they added the element."""
     removed: int = 0
     perhaps_added: int = 0
-    """How many calls may have added the element: those in progress and those of unknown outcome."""
+    """The number of calls that may have added the element, because they are in progress or their outcome is
+    unknown."""
     perhaps_removed: int = 0
 
 

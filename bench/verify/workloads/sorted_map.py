@@ -1,4 +1,4 @@
-"""Sorted maps: their order, and jobs that are appended and popped."""
+"""Workloads for sorted maps. One tests searches by key order. The other appends jobs and pops them."""
 
 from __future__ import annotations
 
@@ -12,20 +12,21 @@ from quorate.primitives.types.sorted_map.handle import SortedMap
 from quorate.router.client.openers import Openers
 
 ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": True}
-"""Maps each method that returns the first or last entry to whether it returns the last."""
+"""The methods that return an entry from one end of the map. The value is True for the last entry, and False
+for the first."""
 NEIGHBOURS: Final = {
     "floor": lambda neighbour, key: neighbour <= key,
     "ceiling": lambda neighbour, key: neighbour >= key,
     "lower": lambda neighbour, key: neighbour < key,
     "higher": lambda neighbour, key: neighbour > key,
 }
-"""For each neighbour search: the condition that the returned key must meet, relative to the key searched
-for."""
+"""Maps each neighbour search method to a predicate. The predicate checks the returned key against the key
+that was searched for."""
 
 
 class SortedMapWorkload(Workload):
-    """Entries that come and go, and are found by their order. Each value is written once, so none may be
-    returned for another key, or after it was popped."""
+    """Adds and removes entries, and finds them by key order. Each value is written only once. So a value must
+    never be returned with another key, or after it was popped."""
 
     NAME = "sorted-map"
     IS_RECORDED = True
@@ -36,7 +37,7 @@ class SortedMapWorkload(Workload):
         self._written: dict[int, str] = {}
         """The key under which each value was written."""
         self._popped: dict[int, int] = {}
-        """By value: the time at which the call that popped it ended."""
+        """Maps each popped value to the end time of the call that popped it."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries = client.sorted_map(self.name)
@@ -82,8 +83,8 @@ class SortedMapWorkload(Workload):
 
 
 class AppendedWorkload(QueueWorkload):
-    """Jobs under generated keys: appended, and popped from the front. Each is delivered at most once, and in
-    the order of the calls."""
+    """Uses a sorted map as a queue: appends jobs under generated keys, and pops them from the front. Each job
+    must be delivered at most once, and in the order of the appends."""
 
     NAME = "appended"
     IS_RECORDED = False

@@ -1,4 +1,4 @@
-"""Sorted sets, whose elements come and go, and are found by their order."""
+"""A workload that adds and removes the elements of a sorted set, and finds them by their order."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from quorate.router.client.openers import Openers
 
 
 class SortedSetWorkload(SetWorkload):
-    """Additions and removals as in a set, elements popped from both ends, and searches for neighbours."""
+    """Adds and removes elements like the set workload. Also pops elements from both ends, and searches for
+    neighbours."""
 
     NAME = "sorted-set"
 

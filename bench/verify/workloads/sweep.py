@@ -1,13 +1,14 @@
-"""Operations that the types' own workloads leave out, because they make long histories too hard to judge.
+"""Covers the remaining operations of each primitive type. The per-type workloads omit these operations,
+because they make long histories too expensive to check.
 
-``tests/unit/bench/verify/test_operations_covered.py`` fails for an operation that no recorded call sends. To
-cover such an operation, add it to its type's model and to a script here. Seeds never choose this workload at
-random, so saved seeds still replay the same runs; select it with ``--workloads sweep``.
+``tests/unit/bench/verify/test_operations_covered.py`` fails if an operation is never sent by a recorded call.
+To cover such an operation, add it to its type's model and to a script here. Seeds never choose this workload
+at random, so saved seeds still replay the same runs; select it with ``--workloads sweep``.
 
 Calls that wait or hold something belong in ``sweep_holds.py``, with a model built on ``checker/staged.py``.
-``past.py`` covers leases, compaction and listings. ``quorate simulate`` leaves out the parts of both that
-need an event loop: ``async with`` blocks on election terms, and large etcd transactions. ``streams`` and
-``processes`` run them.
+``past.py`` covers leases, compaction and listings. ``quorate simulate`` skips the parts of those two modules
+that need an event loop: ``async with`` blocks on election terms, and large etcd transactions. ``streams`` and
+``processes`` do run these parts.
 """
 
 from __future__ import annotations
@@ -28,14 +29,14 @@ from quorate.primitives.host.requests import OPERATIONS
 from quorate.router.client.openers import Openers
 
 TURNS: Final = 3
-"""How many scripts run on one object."""
+"""How many times a script runs on one object."""
 TTL_SECONDS: Final = 7 * 86_400
 """A TTL long enough that nothing expires during a run."""
 
 
 def _build_scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
-    """Returns pairs of a type name and its script, a list of calls as (method, argument, …). ``n`` is a
-    number unique to this turn, and is used as a value."""
+    """Returns a list of (type name, script) pairs. A script is a list of calls, each given as (method,
+    argument, …). The scripts use ``n`` as a value; it is unique to each call of the workload."""
     key, keys, small_number = random.choice("aab"), random.sample("abc", 2), random.randrange(3)
     whole_object_calls: list[tuple[Any, ...]] = [("size",), ("clear",)]
     map_calls = [
@@ -142,9 +143,11 @@ def _build_scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ..
 
 
 class SweepWorkload(ScriptedWorkload):
-    """Cycles through the types. For each, a few callers shuffle its script and run it on the same new object.
+    """Cycles through the primitive types. For each type, a few callers run its script on the same new object,
+    each in its own random order.
 
-    The object is pinned and small, so calls on all its keys are atomic. Only the checker judges the results.
+    The object is pinned and small, so even calls that cover all its keys are atomic. Only the checker judges
+    the results.
     """
 
     NAME = "sweep"
@@ -156,7 +159,7 @@ class SweepWorkload(ScriptedWorkload):
         type_name, script = scripts[number % len(scripts)]
         is_partitioned = OPERATIONS[registry.load_handle_class(type_name).TYPE].partitioned
         options: dict[str, Any] = {"pinned": True} if is_partitioned else {}
-        # A recording client's own handles leave out most of these calls.
+        # Open a plain handle, because a recording handle would not record most of these calls.
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         for op, *args in runtime.random.sample(script, len(script)):
             method = partial(_INDIRECT[op], handle) if op in _INDIRECT else getattr(handle, op)
@@ -169,7 +172,7 @@ class SweepWorkload(ScriptedWorkload):
             try:
                 await attempt(runtime, runtime.random.choice(LIMITS_MS), call)
             except (IndexError, ValueError):
-                if type_name != "list":  # A list may lack the element; the history has the call as failed.
+                if type_name != "list":  # Only a list may raise these, for a missing element.
                     raise
 
 
@@ -184,7 +187,8 @@ async def read_initial_events(handle: Any) -> list[Any]:
 
 
 async def _list_by_watch(handle: Any) -> Any:
-    """A value, the items of a map, or the elements of a set, as a new watch lists them."""
+    """Opens a watch and returns the content that it lists at first: a value, a map's items, or a set's
+    elements."""
     events = await read_initial_events(handle)
     if handle.NAME == "value":
         return events[0].value if events else None

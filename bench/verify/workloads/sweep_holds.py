@@ -1,4 +1,4 @@
-"""A sweep of the operations that wait, hold something, or need the result of an earlier call."""
+"""A scripted workload for operations that wait, hold a grant, or need the result of an earlier call."""
 
 from __future__ import annotations
 
@@ -20,15 +20,16 @@ from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
 TURNS: Final = 2
-"""How many scripts run on one object."""
+"""How many times a script runs on one object."""
 LIMITS_MS: Final = (200, 2000, 2000, 5000, 5000)
-"""Possible timeouts. Every call has one, because the partner that it waits for may have given up."""
+"""Possible timeouts. Every call has a timeout, because a call may wait for another caller that has given
+up."""
 
 Script = Callable[["_Turn", Any], Awaitable[None]]
 
 
 class _Unknown(Exception):
-    """The outcome of a call is unknown. Its script ends, which keeps the history easy to judge."""
+    """Raised when a call's outcome is unknown. It ends the script, which keeps the history easy to check."""
 
 
 class _Turn:
@@ -42,7 +43,7 @@ class _Turn:
         self.runtime: Final = runtime
         self.random: Final = runtime.random
         self.label: Final = label
-        """A label unique to this turn, which scripts use as a value."""
+        """A label that is unique to this run of the script. Scripts use it as a value."""
 
     async def run(self, script: Script, handle: Any) -> None:
         with suppress(_Unknown):
@@ -75,8 +76,8 @@ class _Turn:
     async def record(
         self, op: str, args: list[Any], call: Callable[[], Awaitable[Any]], *grants: Held
     ) -> Any:
-        """Makes and records a call that is valid only while the grants in ``grants`` are held. A call that
-        fails counts as unknown, because other callers may have seen it wait."""
+        """Makes and records a call. The result counts only if none of ``grants`` has lost its lease. A failed
+        call is recorded as having an unknown outcome, because other callers may have observed it waiting."""
         results: list[Any] = []
 
         async def make_call() -> None:
@@ -244,7 +245,7 @@ _SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
     ("sorted_map", {"partitions": 2}, _exercise_append),
     ("sorted_set", {"partitions": 2}, _exercise_append),
 ]
-"""Types, each with the options of its handle and a script."""
+"""The scripts to run, as (type name, handle options, script)."""
 
 
 class SweepHoldsWorkload(ScriptedWorkload):

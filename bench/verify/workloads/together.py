@@ -1,4 +1,5 @@
-"""Concurrent calls of one caller: their commands are batched, and take effect in the order of the calls."""
+"""A workload in which one caller makes many concurrent calls. The calls are batched, and must take effect in
+the order in which they were made."""
 
 from __future__ import annotations
 
@@ -14,12 +15,12 @@ from quorate.bench.verify.workloads.workload import LIMITS_MS
 from quorate.router.client.openers import Openers
 
 CONCURRENCY: Final = (2, 3, 5, 12, 80)
-"""How many calls are made at once; 80 are more than one batch holds."""
+"""The possible numbers of concurrent calls. The largest, 80, is more than one batch can hold."""
 
 
 class TogetherWorkload(RegisterWorkload):
-    """Concurrent puts into a map of one partition, and concurrent increments of a counter, each with its own
-    timeout. Puts of one caller must have revisions in the order of the calls."""
+    """Makes concurrent puts into a map with one partition, and concurrent increments of a counter. Each call
+    has its own timeout. One caller's puts must get increasing revisions in the order of the calls."""
 
     NAME = "together"
     IS_RECORDED = False

@@ -1,5 +1,5 @@
-"""Keys of a map that is deleted and created again. Each time, its partitions are placed in different Raft
-groups."""
+"""A workload that locks and writes the keys of a map, and repeatedly deletes and recreates the map. Each new
+map has its partitions in different Raft groups."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ KEYS: Final = ("a", "b", "c")
 
 
 class TokensWorkload(Workload):
-    """Puts, locks and deletions. The fencing tokens of a key's lock and the revisions of its entry only grow,
-    even across deletions of the map."""
+    """Puts entries, locks keys and deletes the map. For each key, the lock's fencing tokens and the entry's
+    revisions must keep increasing, even across deletions of the map."""
 
     NAME = "tokens"
 
     def __init__(self, name: str = "fenced") -> None:
         super().__init__(name)
         self.deleted = 0
-        """How many deletions found the map existing."""
+        """The number of deletions that found an existing map."""
         self._histories: Final = {key: History() for key in KEYS}
 
     async def call(self, client: Openers, runtime: Runtime) -> None:

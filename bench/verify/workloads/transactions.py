@@ -1,4 +1,4 @@
-"""Transactions over primitives of several types, with single calls and watches beside them."""
+"""A workload that runs transactions over primitives of several types, mixed with single calls and watches."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ TAGS: Final = ("set", "tags")
 JOBS: Final = ("queue", "jobs")
 MAIL: Final = ("queue", "mail")
 """The queue on which callers block. A blocked caller gets an offered element before the transaction's next
-step runs, so steps only offer to this queue."""
+step runs, so transactions only offer to this queue, and never read it."""
 AUDIT: Final = ("log", "audit")
 KEYS: Final = ("a", "b", "c")
 LIMITS_MS: Final = (None, None, None, None, None, 5, 20, 200, 2000)
 """Timeouts of transactions. The short ones cancel some transactions in flight."""
 WAIT_MS: Final = 1000
-"""How long a caller waits for mail, or watches."""
+"""How long a caller blocks on the ``MAIL`` queue, or watches the map."""
 WAITING_MAX: Final = 2
 _PUTS: Final = ("put", "put_if_absent", "compare_and_set")
 
 
 class TransactionWorkload(Workload):
-    """Transactions of random steps on a counter, a value, a map, a set, two queues and a log. The checker
-    judges their results, and the workload judges the events of the map.
+    """Runs transactions of random steps on a counter, a value, a map, a set, two queues and a log. The
+    history checker judges the transactions' results. The workload itself checks the map's watch events.
 
     Each transaction that writes appends to the log, and the log is read at the end. So the checker knows
     which transactions of unknown outcome took effect.
@@ -52,13 +52,15 @@ class TransactionWorkload(Workload):
     def __init__(self, name: str = "transactions") -> None:
         super().__init__(name)
         self.counts: Final[Counter[str]] = Counter()
-        """Counts the situations that this workload is meant to produce, by description."""
+        """Counts how often each situation of interest occurred. The keys describe the situations."""
         self._values = 0
         self._waiting = 0
         self._seen: Final[dict[tuple[str, ...], Any]] = {}
-        """The last known values. Conditional steps expect them, so that their conditions often hold."""
+        """The last known value of each primitive or map key. Conditional steps use these as their expected
+        values, so that their conditions often hold."""
         self._puts: Final[dict[int, list[str]]] = {}
-        """By revision, the values that an acknowledged call put into the map, in the order of its steps."""
+        """Maps a revision to the values that its acknowledged call put into the map, in the order of the
+        call's steps."""
         self._void_values: Final[set[str]] = set()
         """The values that failed transactions would have put."""
         self._watched: Final[list[list[tuple[int, str]]]] = []
@@ -89,7 +91,7 @@ class TransactionWorkload(Workload):
         for queue in (JOBS, MAIL):
             while (await self._execute(client, "call", [[*queue, "poll"]])).results[0] is not None:
                 pass
-        # Shows the checker that no further transaction took effect.
+        # This last read shows the checker that no further transaction took effect.
         await self._execute(client, "read", [[*AUDIT, "size"]])
         for events in self._watched:
             self._check_events(events)
@@ -185,8 +187,8 @@ class TransactionWorkload(Workload):
             self._waiting -= 1
 
     async def _watch(self, client: Openers, random: Random) -> None:
-        """Watches the map until it is cancelled. It often closes the watch and resumes, even between two
-        events of one revision."""
+        """Watches the map until cancelled. Often closes the watch and resumes it, even between two events of
+        the same revision."""
         events: list[tuple[int, str]] = []
         self._watched.append(events)
         orders, position = Together(client, self.name).map(ORDERS[1]), None
@@ -201,7 +203,8 @@ class TransactionWorkload(Workload):
                 position = watch.position
 
     def _check_events(self, events: list[tuple[int, str]]) -> None:
-        """Checks that a watch got the puts of each call in order and with one revision, and no others."""
+        """Checks the events that one watch received. Each call's puts must arrive in order and share one
+        revision. No puts of failed transactions may arrive."""
         for revision, value in events:
             if value in self._void_values:
                 raise HistoryViolation(f"{self.name}: a watch got {value} at {revision}, which was never put")

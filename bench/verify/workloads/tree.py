@@ -1,4 +1,4 @@
-"""A tree, in which no node is ever without its parent."""
+"""A workload for a tree. It checks that every node's parent exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Values, used and judged like the entries of a map."""
+"""A workload that uses and checks value primitives in the same way as the entries of a map."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class _Values:
 
 
 class ValueWorkload(RegisterWorkload):
-    """Puts, conditional replaces and reads of a few values, judged by their revisions."""
+    """Sets, conditionally replaces and reads a few values. Checks the results by their revisions."""
 
     NAME = "value"
 

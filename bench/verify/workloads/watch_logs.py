@@ -1,7 +1,8 @@
-"""Logs of a map's events. Each log is filled by a series of watches, one after the other.
+"""A workload that collects a map's events in logs. Each log is filled by a series of watches, one after the
+other.
 
-Each watch resumes at the position where the last one ended, from any client and any node. Every log must have
-every change of the map, once and in order.
+Each watch resumes at the position where the previous watch ended. It may run on any client and use any node.
+Every log must have every change of the map, once and in order.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ BUFFERED_TIMEOUT_MS: Final = 1
 
 
 def _is_current(events: Watch) -> bool:
-    """Whether the watch has caught up in all partitions. From then on, a write returns only after its event
-    has arrived."""
+    """Whether the watch has caught up in all partitions. Once it has caught up, a write by the same client
+    returns only after the write's event has arrived."""
     port: Any = events._stream
     return bool(port._watch.streams) and all(stream.delays_answers for stream in port._watch.streams)
 
@@ -51,12 +52,13 @@ class WatchLog:
         """The client whose watch is currently appending to this log, if any."""
 
     def start_revision(self, partition: int) -> int:
-        """Returns the revision after which the log has the partition's events."""
+        """Returns the revision at which the log starts in a partition. The log has the partition's events
+        after that revision."""
         return 0 if self.start is None else self.start.revision(partition)
 
 
 class WatchLogWorkload(Workload):
-    """Changes of a small map, and logs of its events."""
+    """Changes a small map, collects its events in several logs, and checks the logs."""
 
     NAME = "watch-log"
     KEYS: ClassVar[int] = 6
@@ -69,8 +71,8 @@ class WatchLogWorkload(Workload):
         self._history = History()
         self._keys = [f"k{number}" for number in range(self.KEYS)]
         self._written: list[tuple[str, Operation]] = []
-        """The key and the write operation of each value. A value starts with its number, and value 1 is at
-        index 0."""
+        """The key and the write operation of each value. Each value starts with its sequence number, and
+        value number n is at index n - 1."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         idle_logs = [log for log in self._logs if log.user is None]
@@ -215,7 +217,8 @@ class WatchLogWorkload(Workload):
             self._check_complete_log(complete_log)
 
     def _check_partition(self, partition: int, logs: list[WatchLog]) -> None:
-        """Checks that all logs have the same events for the partition, each from its own start."""
+        """Checks that all logs have the same events for the partition. Each log is compared only from the
+        revision at which it starts."""
         longest = min(logs, key=lambda log: log.start_revision(partition))
         all_events = [event for event in longest.events if event.partition == partition]
         for before, event in pairwise(all_events):
@@ -234,8 +237,8 @@ class WatchLogWorkload(Workload):
                 )
 
     def _check_complete_log(self, log: WatchLog) -> None:
-        """Checks a log that starts at the map's first event: each event names the value that it replaced, and
-        every acknowledged change is there at its revision."""
+        """Checks a log that starts at the map's first event. Each event must name the value that it replaced.
+        Every acknowledged change must appear in the log with its revision."""
         current_entries: dict[str, tuple[str, int]] = {}
         revisions: dict[int, int] = {}
         for event in log.events:

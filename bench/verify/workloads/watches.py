@@ -1,4 +1,5 @@
-"""Watches, which must deliver every change once, in order, and the same to all watchers."""
+"""A workload for watches. A watch must deliver every change once and in order, and all watchers must get the
+same events."""
 
 from __future__ import annotations
 
@@ -29,8 +30,8 @@ class Watcher:
         self.client: Openers | None = None
         """The client that is currently running this watcher, if any."""
         self.start: Position | None = None
-        """The position at which the watcher started. None if it started before the first event, or has not
-        started."""
+        """The position at which the watcher started. None if the watcher has not started yet, or if it
+        started before the map's first event."""
         self.position: Position | None = None
         self.received: dict[EventId, Event] = {}
         self.last_revisions: dict[int, int] = {}
@@ -55,7 +56,8 @@ class Watcher:
 
 
 class WatchWorkload(Workload):
-    """Puts and removals by all callers, and a few watchers that move from client to client."""
+    """All callers put and remove entries. A few watchers receive the events, and move from client to
+    client."""
 
     NAME = "watch"
     IS_RECORDED = True
@@ -67,7 +69,7 @@ class WatchWorkload(Workload):
         self._keys = [f"k{number}" for number in range(keys)]
         self._watchers: list[Watcher] = []
         self._acknowledged_puts: dict[int, tuple[str, int]] = {}
-        """By value: key and revision of acknowledged puts."""
+        """Maps the value of each acknowledged put to its key and revision."""
         self._values = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:

@@ -1,4 +1,4 @@
-"""A work queue, whose tasks must all be done, and given to one worker at a time."""
+"""Workloads for a work queue. Every task must get done, and only one worker may hold a task at a time."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ class _TaskRecord:
     def __init__(self) -> None:
         self.token = 0
         self.holder: tuple[Openers, Task] | None = None
-        """The client and handle of the worker that certainly holds the task. None once the worker starts to
-        finish it, and for a task that was taken with a timeout."""
+        """The client and the task handle of the worker that certainly holds the task. None once the worker
+        starts to finish the task. Also None if the task was taken with a time limit."""
         self.done = False
 
 
 class WorkQueueWorkload(Workload):
-    """Tasks that are submitted, taken, and completed, failed, released or forgotten.
+    """Submits and takes tasks. A worker then completes, fails, releases or abandons its task.
 
     No task is given to a worker while another worker certainly holds it. A completed task is never given
-    again, and at the end every other task is still in the queue. A call of unknown outcome may have completed
-    its task.
+    again, and every uncompleted task is still in the queue at the end. A call of unknown outcome may have
+    completed its task.
     """
 
     NAME = "work_queue"
@@ -118,11 +118,12 @@ class WorkQueueWorkload(Workload):
             await self._complete([task], complete)
 
     async def _complete(self, tasks: list[Task], call: Callable[[], Awaitable[list[bool]]]) -> None:
-        """Makes a call that completes these tasks, and judges what it returns for each."""
+        """Makes a call that completes these tasks, and checks the result for each task."""
         were_held = [task.state in HELD for task in tasks]
         for task in tasks:
             self._stop_holding(task)
-            # Stays uncertain until the answer arrives, and forever if the worker dies first.
+            # The task counts as possibly completed until the answer arrives, or forever if the worker dies
+            # first.
             self._maybe_completed.add(task.id)
         try:
             completed = await call()
@@ -162,7 +163,7 @@ class WorkQueueWorkload(Workload):
 
 class ManyTasksWorkload(WorkQueueWorkload):
     """A work queue workload whose workers take and complete several tasks per call, under changing limits.
-    Tasks get a TTL that outlasts the run, and none may be lost to it."""
+    Tasks get a TTL that is longer than the run, so no task may expire."""
 
     NAME = "many_tasks"
     IS_RECORDED = False

@@ -14,22 +14,22 @@ LIMITS_MS: Final = (None, None, None, 200, 2000)
 class Workload:
     """A pattern of calls on a cluster. All callers share one instance.
 
-    It remembers the results of its calls, and judges them at the end. It reaches the clock, randomness and
-    the cluster only through its ``client`` and ``runtime`` arguments, so the same code runs in simulations
-    and on real clusters.
+    A workload remembers the results of its calls, and judges them at the end. It accesses the clock,
+    randomness and the cluster only through its ``client`` and ``runtime`` arguments, so the same code runs in
+    simulations and on real clusters.
     """
 
     NAME: ClassVar[str]
     IS_RECORDED: ClassVar[bool] = False
-    """Whether its calls are recorded for the checker: a recorded workload must change its objects only by
-    operations that the checker knows."""
+    """Whether the workload's calls are recorded for the history checker. A recorded workload must change its
+    objects only with operations that the checker supports."""
     IS_DRAWN: ClassVar[bool] = True
     """Whether a seed may choose this workload at random. If False, a simulation runs it only when asked by
     name. Adding a workload to the random choice changes the runs of all seeds."""
 
     def __init__(self, name: str = "") -> None:
         self.name = name
-        """The name of the workload's object. Any further objects are named ``name/...``."""
+        """The name of the primitive that the workload uses. Any further primitives are named ``name/...``."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         """Makes one call, or a few that belong together."""
@@ -41,11 +41,13 @@ class Workload:
         raise NotImplementedError
 
     def on_client_died(self, client: Openers) -> None:
-        """Called when a client's process has died, so that everything it held is void."""
+        """Called when a client's process has died. The workload must then treat everything that the client
+        held as lost."""
 
 
 class ScriptedWorkload(Workload):
-    """Runs a short script in each turn, on an object that few turns share. Only the checker judges it."""
+    """A workload that runs a short script in each call. Only a few calls share an object before the workload
+    moves on to a new object. The history checker alone judges the results."""
 
     IS_RECORDED = True
     IS_DRAWN = False

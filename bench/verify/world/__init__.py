@@ -1,6 +1,6 @@
-"""A whole cluster in one thread: real engines and real client sessions under a simulated clock, network and
-disk. A seed drives it, and the same seed gives the same run to the byte.
+"""Simulates a whole cluster in one thread. Real engines and real client sessions run on a simulated clock,
+network and disk. A seed drives the simulation, and the same seed reproduces a run byte for byte.
 
-``quorate simulate --seed N`` runs one seed. A run injects faults first. Then it heals them all, and all work
-must continue. ``invariants`` has the checks that run after every step.
+``quorate simulate --seed N`` runs one seed. A run first injects faults. It then heals all faults, and checks
+that the cluster makes progress. ``invariants`` has the checks that run after every step.
 """

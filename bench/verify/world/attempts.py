@@ -18,8 +18,8 @@ _TEMPORARY: Final = {
 
 
 def check_finishes(engine: Engine) -> None:
-    """Raises InvariantViolation if the FINISH step of a committed transaction has failed. A restart clears
-    that flag, so call this after each round."""
+    """Raises InvariantViolation if the FINISH step of a committed transaction has failed. A node forgets such
+    failures when it restarts, so call this after each round."""
     for group, driver in engine.groups.items():
         applier = driver.applying.opened
         if applier is not None and applier.two_phase.failed_replays:
@@ -27,8 +27,8 @@ def check_finishes(engine: Engine) -> None:
 
 
 def has_attempts(engine: Engine) -> bool:
-    """Whether a cross-group transaction is in progress on any replica: it has a reservation, a decision, or a
-    request blocked by one."""
+    """Whether any of the engine's replicas has a cross-group transaction in progress. That is the case if the
+    replica has a reservation, a decision, or a request that a reservation blocks."""
     return any(
         driver.applier.reserved_slots
         or driver.applier.two_phase.decisions

@@ -1,4 +1,5 @@
-"""One client's process: the real session core, its connections, and the callers that use its handles."""
+"""Simulates one client process. It contains the real session core, its connections, and the callers that use
+its handles."""
 
 from __future__ import annotations
 
@@ -25,7 +26,8 @@ from quorate.router.session.core import Output, SessionCore
 from quorate.router.session.settings import SessionSettings
 
 POLLS_MAX: Final = 10_000
-"""The maximum number of consecutive polls without new input. A core that needs more is busy-looping."""
+"""The maximum number of consecutive polls without new input. If the session core needs more polls, it is
+busy-looping."""
 
 
 class Addresses(Protocol):
@@ -57,7 +59,7 @@ class SimClient(Openers):
         history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:
         """``addresses`` are the node addresses that the client starts with; if None, the seed picks them.
-        ``history`` is the recorder of calls, with the names of the objects to record."""
+        ``history`` is a pair: the recorder, and the names of the objects whose calls it records."""
         self.number: Final = number
         self.alive = True
         self.may_lose_leases = True
@@ -96,9 +98,10 @@ class SimClient(Openers):
                 granted=partial(self._on_granted, history[0]),
             )
         )
-        """The client that callers use: this one, or one that records their calls."""
+        """The client that callers use. It is ``self``, or a wrapper that records the calls if ``history`` was
+        given."""
         self._grants: dict[Held, Callable[[], None]] = {}
-        """Grants that may be held, each with the action that records the loss of its lease."""
+        """Maps each grant that may still be held to a callback that records the loss of its lease."""
         self._wires: dict[int, Wire] = {}
         self._tasks: list[Task[Any]] = []
         self._counted_tasks: list[Task[Any]] = []
@@ -112,9 +115,9 @@ class SimClient(Openers):
         self.touch()
 
     def _on_granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
-        """Tracks a new grant, so that the loss of its lease is recorded. The lease is lost when the group
-        says so, or when it expires by this client's clock, which keeps running while the process is paused or
-        dead."""
+        """Tracks a new grant, so that the loss of its lease is recorded. The lease is lost when the Raft
+        group reports the loss, or when the lease expires by this client's clock. That clock keeps running
+        while the process is paused or dead."""
         token = grant.token
         self._grants[grant] = lambda: recorder.expire(kind, name, token, lets_go=self._leaving)
         recorder.follow(kind, name, token, lambda: grant.remaining() * PPM / self.clock.rate_ppm)
@@ -138,7 +141,7 @@ class SimClient(Openers):
         return self.clock.monotonic_ms()
 
     def after(self, delay_ms: int, action: Callable[[], None]) -> None:
-        """Runs an action in the process after a delay by this client's clock."""
+        """Runs an action in the client's process after ``delay_ms``, as measured by the client's clock."""
         self._heap.after(self.clock.true_delay_ms(delay_ms), lambda: self._run(action))
 
     def run_batched(self, action: Callable[[], None]) -> None:
@@ -162,7 +165,7 @@ class SimClient(Openers):
             self._counted_tasks.append(task)
 
     def touch(self) -> None:
-        """Polls the core until it has nothing more to do."""
+        """Polls the session core until it has nothing more to do."""
         self._dirty = True
         if self._polling:
             return
@@ -299,7 +302,8 @@ class SimClient(Openers):
     # --- The core -----------------------------------------------------------------------------------
 
     def _run(self, action: Callable[[], None]) -> None:
-        """Runs an action in the process, or keeps it until a paused process resumes."""
+        """Runs an action in the client's process. If the process is paused, queues the action until the
+        process resumes."""
         if self._paused:
             self._backlog.append(action)
         elif self.alive:

@@ -1,4 +1,5 @@
-"""Simulated time, seeded randomness and the trace: what makes a run repeatable to the byte."""
+"""Provides simulated time, seeded randomness and the trace. Together they make a run repeatable byte for
+byte."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from typing import Final
 Action = Callable[[], None]
 
 PPM: Final = 1_000_000
-"""A clock rate of exactly one, in parts per million."""
+"""The rate of a clock that runs neither fast nor slow, in parts per million."""
 
 TAIL_LINES: Final = 4000
 """How many of the last trace lines are kept for a report."""
@@ -33,7 +34,8 @@ class Heap:
         """How many events have run."""
 
     def at(self, when_ms: int, action: Action) -> None:
-        """Adds an event at ``when_ms``, or now if that is past."""
+        """Schedules an event at ``when_ms``. If that time has passed, schedules the event for the current
+        time."""
         self._added += 1
         heapq.heappush(self._events, (max(when_ms, self.now_ms), self._added, action))
 
@@ -52,8 +54,8 @@ class Heap:
         return True
 
     def run_until(self, when_ms: int, done: Callable[[], bool] | None = None) -> bool:
-        """Runs all events up to ``when_ms``, inclusive, or until ``done()`` is true after an event. Returns
-        whether it stopped for ``done``."""
+        """Runs all events up to and including ``when_ms``. Stops early if ``done()`` is true after an event.
+        Returns True if it stopped early."""
         while self._events and self._events[0][0] <= when_ms:
             self.step()
             if done is not None and done():
@@ -99,7 +101,7 @@ class Clock:
         return self.monotonic_ms() * 1000
 
     def set_rate(self, rate_ppm: int) -> None:
-        """Sets the clock's rate: ``rate_ppm`` of its microseconds pass in each true second."""
+        """Sets the clock's rate. The clock then advances by ``rate_ppm`` microseconds in each true second."""
         self._base_ms = self.monotonic_ms()
         self._since_ms = self._heap.now_ms
         self.rate_ppm = rate_ppm
@@ -109,7 +111,8 @@ class Clock:
         self._base_ms += jump_ms
 
     def true_delay_ms(self, delay_ms: int) -> int:
-        """The shortest true time, in milliseconds, in which this clock advances by ``delay_ms``."""
+        """Converts a delay on this clock to true time. Returns the fewest true milliseconds in which this
+        clock advances by ``delay_ms``."""
         return -(-delay_ms * PPM // self.rate_ppm)
 
 

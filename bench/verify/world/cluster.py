@@ -33,11 +33,12 @@ from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import ClusterState
 
 START_MS: Final = 100_000
-"""How far each node's clock starts ahead of the previous node's."""
+"""The offset between the initial clock readings of consecutive nodes."""
 
 
 class Cluster(Hosts[bytes, SimNode]):
-    """Nodes with their disks and clocks, and the network between them. Faults act on it."""
+    """Holds the nodes with their disks and clocks, and the network between them. Faults are injected through
+    this object."""
 
     def __init__(
         self,
@@ -52,8 +53,8 @@ class Cluster(Hosts[bytes, SimNode]):
         machines: Mapping[str, Sequence[int]] | None = None,
         ordering: str = RAFT,
     ) -> None:
-        """``release``: the feature levels that the nodes support at the start. ``machines``: the versions of
-        users' state machines that all nodes have."""
+        """``release`` gives the feature levels that the nodes support at the start. ``machines`` lists the
+        versions of user-defined state machines that are installed on every node."""
         super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_may_be_lost)
         infos = tuple(_make_node_info(node) for node in self.nodes)
         self.initial_cluster: Final = InitialCluster(
@@ -73,8 +74,8 @@ class Cluster(Hosts[bytes, SimNode]):
         self.addresses: Final = {node.client_address: node.id for node in self.initial_cluster.nodes}
         """Node ids by client address. A node that joins is added when it starts."""
         self._joined: dict[NodeId, tuple[NodeInfo, ReplicaId, dict[ReplicaId, NodeId]]] = {}
-        """For each node that joined after bootstrap: its addresses, its replica id in group 0, and the node
-        of each replica of group 0 at that time."""
+        """For each node that joined after bootstrap, a tuple of its addresses, its replica id in group 0, and
+        a map from replica id to node for group 0. The map reflects the time when the node joined."""
         self._retired: set[NodeId] = set()
 
     def crash(self, node: NodeId) -> None:
@@ -173,7 +174,8 @@ class Cluster(Hosts[bytes, SimNode]):
         return max(states, key=lambda state: state.shard_map.version, default=None)
 
     def log(self, record: bytes, pick: int) -> None:
-        """Sends a record to group 0 through a running node. It may be lost."""
+        """Sends a log record to group 0 through the running node that ``pick`` selects. The record may be
+        lost."""
         up = [node for _, node in sorted(self.up.items())]
         if up:
             node = up[pick % len(up)]
@@ -193,7 +195,7 @@ class Cluster(Hosts[bytes, SimNode]):
         return []
 
     def add_node(self, node: NodeId, replica: ReplicaId) -> None:
-        """Starts a node with an empty disk, which group 0 has admitted."""
+        """Starts a node that group 0 has just admitted. The node begins with an empty disk."""
         state = self.state
         if state is None:
             raise InvariantViolation(f"node {node} was admitted to a cluster that has not formed")
@@ -216,8 +218,8 @@ class Cluster(Hosts[bytes, SimNode]):
     def upgrade(self) -> bytes | None:
         """Returns the log record that ``quorate cluster upgrade`` would write. Returns None if the command
         would refuse, or if no node with the current release leads group 0. Also returns None while that
-        leader has an outdated view of a peer's release: operators do not upgrade within a second of such a
-        change."""
+        leader has not yet learned that a peer's release has changed. Real operators do not upgrade within a
+        second of such a change."""
         for _, node in sorted(self.up.items()):
             system = node.engine.groups.get(SYSTEM_GROUP)
             if system is None or not system.leads or node.levels != OWN_LEVELS:
@@ -232,8 +234,8 @@ class Cluster(Hosts[bytes, SimNode]):
         return None
 
     def stop_forgotten(self, state: ClusterState) -> None:
-        """Retires the nodes that ``state`` no longer lists, as their peers would tell them to. A node that
-        joined after that state keeps running."""
+        """Retires the nodes that ``state`` no longer lists. In a real cluster, their peers would tell them to
+        stop. A node that joined after ``state`` was current keeps running."""
         for node in [node for node in self.nodes if node < state.next_node and node not in state.members]:
             self.retire_node(node)
 
@@ -283,8 +285,8 @@ class Cluster(Hosts[bytes, SimNode]):
         )
 
     def _positions(self, group: GroupId) -> set[tuple[int, int]]:
-        """Returns the set of (written applied index, state hash) over the group's running replicas. A replica
-        that has not applied and written its whole log contributes (-1, node)."""
+        """Returns the distinct (applied index, state hash) pairs that the group's running replicas have
+        written. A replica that has not applied and written its whole log contributes (-1, node)."""
         positions: set[tuple[int, int]] = set()
         for number, node in self.up.items():
             driver = node.engine.groups.get(group)
@@ -306,8 +308,8 @@ class Cluster(Hosts[bytes, SimNode]):
                 raise InvariantViolation(f"group {group}: replicas at the same index differ in their state")
 
     def check_end(self) -> None:
-        """Checks the hashes, that no transaction has left rows, and that slots are where the shard map
-        says."""
+        """Runs the final checks. State hashes must agree, no transaction may have left rows behind, and each
+        slot must be in the group that the shard map names."""
         self.check_hashes()
         for node in self.up.values():
             for group, driver in node.engine.groups.items():
@@ -360,8 +362,8 @@ def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSe
 
 
 def _draw_limits(random: Random, quiesces: bool) -> EngineSettings:
-    """Draws engine settings. Most runs get small limits, so that logs are truncated and snapshots sent within
-    seconds. ``quiesces``: whether idle groups may quiesce."""
+    """Draws random engine settings. Most runs get small limits, so that nodes truncate logs and send
+    snapshots within seconds. If ``quiesces`` is true, idle groups may quiesce."""
     if random.random() < 0.2:
         return EngineSettings(raft=Config(quiesces=quiesces))
     return EngineSettings(

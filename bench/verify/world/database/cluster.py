@@ -1,4 +1,4 @@
-"""The processes of a simulated cluster on a database."""
+"""The processes of a simulated cluster that stores its data in PostgreSQL."""
 
 from __future__ import annotations
 
@@ -37,16 +37,17 @@ from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 SHM_DIRECTORY: Final = "/dev/shm"
 SHM_FREE_BYTES_MIN: Final = 1 << 30
 BLOCKED_POLL_MS: Final = 3000
-"""After healing, the operator checks this often whether the journal stays blocked."""
+"""The interval at which the simulated operator checks whether the journal is still blocked, after the faults
+are healed."""
 BALLASTS: Final = (0, 20_000, 20_000, 40_000, 40_000)
-"""Sizes in bytes of the filler notes that inflate the journal. Each run draws one for
+"""Possible sizes, in bytes, of the filler writes that inflate the journal. Each run picks one size as
 ``Shared.ballast_bytes``."""
 _STORE_SETTINGS: Final = StoreSettings(write_buffer_bytes=4 << 20)
 
 
 class DatabaseCluster(Hosts[bytes, Any]):
-    """Processes with their clocks and caches, and the database. The simulated disks and the network between
-    nodes stay unused."""
+    """Holds the processes with their clocks and caches, and the database. The inherited simulated disks and
+    node-to-node network are not used."""
 
     def __init__(
         self,
@@ -86,15 +87,17 @@ class DatabaseCluster(Hosts[bytes, Any]):
             ended=self.crash,
         )
         self._terminated: Final[dict[NodeId, bool]] = {}
-        """The processes that were sent SIGTERM, and whether each must restart once it has exited."""
+        """The processes that were sent SIGTERM. The value says whether to restart the process once it has
+        exited."""
         self._is_compared = False
         trace("world", f"on a database, with {self.settings}, and notes of {ballast_bytes} bytes")
 
     # --- Processes ----------------------------------------------------------------------------------
 
     def restart(self, node: NodeId, *, is_new: bool | None = None) -> None:
-        """Starts the node's process. With ``is_new`` its ``--data`` directory is empty; otherwise the
-        directory names the record that the previous process last saw. By default the seed decides."""
+        """Starts the node's process. If ``is_new`` is true, the process gets an empty ``--data`` directory.
+        If it is false, the process keeps its directory, which stores the last journal record that the
+        previous process saw. If it is None, the seed decides."""
         self.boots += 1
         random = self.seed.stream(f"process/{node}/{self.boots}")
         is_new = random.random() < 0.5 if is_new is None else is_new
@@ -120,8 +123,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
     @property
     def active(self) -> NodeId | None:
-        """The id of the process that is running the node, or None. If there are several, the one with the
-        newest record."""
+        """The id of the process that is running the node, or None. If several processes are running the node,
+        returns the one that has seen the newest record."""
         writers = [(one.roles.follower.last, node) for node, one in self.processes.items() if one.node]
         return max(((last.seq, node) for last, node in writers if last), default=(0, None))[1]
 
@@ -135,14 +138,14 @@ class DatabaseCluster(Hosts[bytes, Any]):
     def _on_node_started(self, node: NodeId) -> None:
         self.on_started(
             node
-        )  # Looked up on each call, because ``self.started`` is replaced after ``__init__``.
+        )  # Look the callback up on each call, because it is replaced after ``__init__``.
 
     def _on_node_stopped(self, node: NodeId) -> None:
         self.on_stopped(node)
 
     def listener(self, node: NodeId) -> Listener:
-        """Returns a listener for the clients of a running node. It refuses a client that has seen newer state
-        than the node has."""
+        """Returns a listener for the clients of a running node. The listener refuses any client that has seen
+        newer state than the node's own."""
         process = self.processes[node]
         if process.node is None:
             raise InvariantViolation(f"n{node} listens without a node")
@@ -203,8 +206,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.heap.after(BLOCKED_POLL_MS, partial(self._poll_blocked_journal, was_blocked=is_blocked))
 
     def _is_rightly_blocked(self) -> bool:
-        """Whether the journal is legitimately blocked after a failover: no process may take over, because
-        none can know which records were lost."""
+        """Whether the journal is legitimately blocked after a failover. In that state no process may take
+        over, because no process can know which records were lost."""
         server = self.server
         if not server.rows or any(process.roles.role == ACTIVE for process in self.processes.values()):
             return False
@@ -215,8 +218,9 @@ class DatabaseCluster(Hosts[bytes, Any]):
         )
 
     def _restore_primary(self) -> None:
-        """Brings back a primary with all acknowledged records. Unlike ``recover``, that lets the checker
-        judge the whole run. Processes that have seen other records start with an empty ``--data``."""
+        """Brings back a primary that has all acknowledged records. Running ``recover`` instead would keep the
+        checker from judging the whole run. A process that has seen a record which this primary lacks is
+        restarted with an empty ``--data`` directory."""
         server, acknowledged = self.server, self._checks.acknowledged
         server.restore_primary((acknowledged and self._checks.history_of(acknowledged)) or server.rows)
         self.trace("world", f"the journal stays blocked: a primary with {server.head.seq} records returns")
@@ -238,13 +242,14 @@ class DatabaseCluster(Hosts[bytes, Any]):
         return not any(has_attempts(node.engine) for node in self._serving_nodes)
 
     def has_no_sessions(self) -> bool:
-        """Whether a node serves, and has no session left."""
+        """Whether a node is serving and has no sessions left."""
         groups = [driver for node in self._serving_nodes for driver in node.engine.groups.values()]
         return bool(groups) and not any(driver.applier.sessions for driver in groups)
 
     def has_converged(self) -> bool:
-        """Whether one process serves, all others are standbys, and every cache has matched the writer's store
-        since this method was first called. That includes a cache newly built from the journal."""
+        """Whether the cluster has converged. One process must be serving, and all others must be standbys.
+        Since the first call of this method, every cache must have been compared with the writer's store. A
+        cache that is newly built from the journal must have been compared too."""
         processes = self.processes.values()
         if not self._is_compared:
             self._is_compared = True
@@ -273,8 +278,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
 
 
 class _Directories:
-    """Manages the temporary directories of a run's caches. It also provides the stores for the cold caches
-    that the checks build."""
+    """Manages the temporary directories of a run's caches. It also provides the stores in which the checks
+    build fresh caches from the journal."""
 
     def __init__(self) -> None:
         self._root: Path | None = None
@@ -305,16 +310,16 @@ class _Directories:
 
 
 def _find_memory_directory() -> str | None:
-    """Returns a directory in memory for the caches, because on a disk each new store waits for syncs. Returns
-    None if ``TMPDIR`` is set, or if that directory is not writable or lacks space."""
+    """Returns an in-memory directory for the caches, because on a disk each new store would wait for syncs.
+    Returns None if ``TMPDIR`` is set, or if the in-memory directory is not writable or lacks space."""
     if "TMPDIR" in os.environ or not os.access(SHM_DIRECTORY, os.W_OK):
         return None
     return SHM_DIRECTORY if shutil.disk_usage(SHM_DIRECTORY).free >= SHM_FREE_BYTES_MIN else None
 
 
 def draw_roles(random: Random, is_lossless: bool) -> RoleSettings:
-    """Draws the role settings of a run. Most runs get small sizes, so that copies, deletions and split
-    messages happen within seconds."""
+    """Draws the role settings of a run. Most runs get small sizes, so that the store is copied, old records
+    are deleted and messages are split within seconds."""
     settings = RoleSettings("", "", takeover_ms=random.choice((1000, 1000, 2000)), is_lossless=is_lossless)
     if random.random() < 0.1:
         return settings
