@@ -3,12 +3,13 @@
 A new task and cancel scope would cost as much as the call itself, so each worker task and its scope are
 reused for one call after another.
 
-Any call may block for a long time, if only because its group is down. So calls never queue behind each other:
-each begins at once, or is refused.
+Any call may block for a long time, for example because its group is down. So calls never queue behind each
+other: each begins at once, or is refused.
 
 When the node stops, a session with a secret loses no call. Calls in flight end as usual. Waiting calls are
-withdrawn, and they and all later calls get the result ``repeat``. A program can trigger the same behavior by
-half-closing the stream of such a session, when it has its own reason to move.
+withdrawn. These calls and all later calls get the result ``repeat``, which tells the program to repeat them
+at another node. A program can trigger the same behavior by half-closing the stream of such a session, when it
+has its own reason to move.
 
 A *bound wait* is a call that has had an effect and now waits, such as a message that awaits its reply. It
 cannot be handed back to the program to repeat at another node. So if the node stops, or a ping says
@@ -37,8 +38,8 @@ from quorate.shards.frontends.grpc.rereading import ReadRepeater
 
 BYTES_MAX: Final = 64 << 20
 CALL_BYTES: Final = 2048
-"""The overhead that is counted for each call in progress, on top of its request's size. All calls of a stream
-may total ``BYTES_MAX``."""
+"""The fixed size that each call in progress counts toward ``BYTES_MAX``, on top of its request's size.
+``BYTES_MAX`` limits the total for one stream."""
 IDLE_WORKERS_MAX: Final = 1024
 SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
@@ -114,19 +115,21 @@ class Batch:
                     self._send()
                 nursery.cancel_scope.cancel()
             groups = self._session.client.driver.core.groups
-            # Wait for withdrawals in flight. After the takeover they would be fenced off, and an element that
-            # the withdrawn call had taken would be lost.
+            # Wait for the withdrawals of calls that are still in flight. Once another node has taken the
+            # session over, they would be rejected. An element that a withdrawn call had already taken would
+            # then be lost.
             while self._is_leaving and any(group.is_withdrawing for group in groups.values()):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
         if self._drain_scope.cancelled_caught:
             raise Unavailable(STOPPING)
 
     async def _answer_writes(self) -> None:
-        """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
+        """Sends the results of finished writes, sorted by call id. If the program gives its calls ascending
+        ids, writes to one partition are therefore answered in the order in which they took effect.
 
         trio runs the tasks that it wakes together in any order. One scheduler pass later, all these tasks
-        have stored their results. A result stored during that later pass may still be ahead of missing
-        earlier results, so it waits for the next call of this method."""
+        have stored their results. Results that arrive during that pass belong to the next set of tasks, which
+        may be incomplete. So they wait for the next call of this method."""
         ready_results, self._write_results = self._write_results, []
         if ready_results and self._calls:
             await trio.lowlevel.checkpoint()
@@ -154,8 +157,8 @@ class Batch:
                 break
             request = Request.FromString(data)
         self._has_ended = True
-        # A stream without calls only probes a load balancer, so it must not wait for the withdrawals that
-        # precede a session's move.
+        # A program may open a stream without calls just to probe a load balancer. Closing such a stream does
+        # not start a move of the session, so it need not wait for withdrawals.
         if self._has_had_calls and self._session.moving is not None and not self._is_leaving:
             self.leave()
         self._sender.unpark()
@@ -210,7 +213,9 @@ class Batch:
                         self._finish(call, await (self._reads.answer(run) if call.invoker.is_read else run()))
                     except EXPECTED_ERRORS as error:
                         self._finish(call, b"", describe_error(error))
-                    if call.is_given_up:  # The call finished first, but a cancelled scope cannot be reused.
+                    # The call finished before its cancellation took effect, but a cancelled scope cannot be
+                    # reused.
+                    if call.is_given_up:
                         break
             if scope.cancelled_caught:
                 is_undone = call.invoker.is_undone_on_cancel or call.is_held_back

@@ -1,4 +1,4 @@
-"""The error texts, limits and special methods with which ``quorate.v1`` configures the shared gRPC server."""
+"""Configures the shared gRPC server for ``quorate.v1``: error texts, limits and special methods."""
 
 from __future__ import annotations
 

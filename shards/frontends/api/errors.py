@@ -57,13 +57,13 @@ class CallerLapsed(Unauthenticated):
 
 
 class SessionLapsed(SessionLost):
-    """The caller's token or user became invalid during a session. The error's kind is SessionLost, because
-    clients then resume their watches in a new session, with the current token from their token file. The gRPC
-    status is still UNAUTHENTICATED."""
+    """The caller's token or user became invalid during a session. The error's kind is SessionLost. On that
+    error, clients open a new session with the current token from their token file, and resume their watches
+    there. The gRPC status is still UNAUTHENTICATED."""
 
 
 def error_of(denial: Denial) -> QuorateError:
-    """Converts a denial by the gate, which authenticates callers, to the exception that the API reports."""
+    """Converts an authentication failure, as reported by the gate, to the API's exception."""
     return Unavailable(denial.text) if denial.cause == Cause.NO_NEWS else Unauthenticated(denial.text)
 
 

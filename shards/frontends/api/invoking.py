@@ -68,9 +68,9 @@ class Invoker:
         self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
 
     def adjust_limit(self, limit: int) -> int:
-        """Returns ``limit``, a limit on calls in progress, adjusted for this method. Releases, completions
-        and renewals get an eighth more, because the calls that have reached the limit may be waiting for
-        them."""
+        """Returns the limit on calls in progress for this method, given the general ``limit``. Releases,
+        completions and renewals may exceed the general limit by an eighth, because the calls in progress may
+        be waiting for exactly these calls."""
         return limit + limit // 8 if self._is_holder_call else limit
 
     def session_id(self, request: Any) -> str:
@@ -90,8 +90,8 @@ class Invoker:
                 raise ValueError(f"this is a {type(handle).__name__}: call {type(handle).__name__}Service")
             return handle
         handle = self.open(session.client, request)
-        # Not cached: a lease handle remembers its release, which a later lease with the same id must not
-        # inherit.
+        # Do not cache lease handles. A handle remembers that its lease was released, and that would wrongly
+        # apply to a later lease with the same id.
         if name == "KvLease":
             return session.kv_leases.get(_lease_key(handle), handle)
         if len(target) <= TARGET_BYTES_MAX:
@@ -220,9 +220,9 @@ def _make_step(session: Session, invoker: Invoker, data: bytes, index: int) -> S
 
 
 async def _delete(session: Session, delete: BoundMethod, **arguments: Any) -> Any:
-    """Runs a deletion with the session, rather than the current task, as its caller. A task that deletes a
-    primitive thereby gives up its own grants of it. That would be wrong here, where a worker task serves
-    calls from any part of the program."""
+    """Runs a deletion on behalf of the session, rather than the current task. Normally, a task that deletes a
+    primitive also gives up its own grants of that primitive. That would be wrong here, because one worker
+    task serves calls from any part of the remote program."""
     token = CALLER.set(session)
     try:
         return await delete(**arguments)

@@ -54,9 +54,9 @@ Write = Callable[[Any, Holder], Any]
 
 
 def build_file_descriptor(*, is_raw: bool = False) -> Any:
-    """Returns the API's schema as a protobuf file descriptor. With ``is_raw``, a request's target stays
-    undecoded bytes, which sessions use as the key of their handle cache. A union then also keeps all its
-    fields, whereas a `oneof` would silently drop all but the last."""
+    """Returns the API's schema as a protobuf file descriptor. ``is_raw`` changes two things. A request's
+    target stays undecoded bytes, which sessions use as the key of their handle cache. And a union is not
+    declared as a `oneof`, which would silently drop all but the last field that a client has set."""
     file = descriptor_pb2.FileDescriptorProto(
         name="quorate/v1/quorate_generated.proto", package=PACKAGE, syntax="proto3"
     )
@@ -107,8 +107,8 @@ def encode(name: str, /, **fields: Any) -> bytes:
 
 
 def _lazy_converter(make: Callable[[str], Callable[..., Any]], name: str) -> Callable[..., Any]:
-    """Returns a converter for the message ``name`` that is only built when it is first called, because a
-    message may contain itself."""
+    """Returns a lazy converter for the message ``name``. The real converter is built on the first call,
+    because a message type may contain itself."""
 
     def convert(*arguments: Any) -> Any:
         return make(name)(*arguments)
@@ -270,8 +270,8 @@ def _union_fields(message: Message, value: object) -> dict[str, Any]:
 
 
 def _event_fields(message: Message, event: Any) -> dict[str, Any]:
-    """Returns the message fields for a watch event. A Python event has None both for a null value and for no
-    value, so its kind decides whether the value is included."""
+    """Returns the message fields for a watch event. In a Python event, None may mean a null value or no
+    value. So the event's kind decides whether the value is included."""
     fields = {"kind": event.kind, "revision": event.revision, "partition": event.partition, "key": event.key}
     if event.value is not None or event.kind in ("put", "listed", "inserted"):
         fields["range" if event.kind == "range_removed" else "value"] = event.value

@@ -1,13 +1,13 @@
-"""The session of a remote program: the Python client that acts for it, the grants that it holds, and until
-when it may rely on them.
+"""Manages the session of a remote program. A session has a Python client that acts for the program, and
+tracks the program's grants and how long they are valid.
 
 Each ping carries the program's clock reading. The reply is a *promise*: the time on that clock until which
 the session and each grant are valid. Three rules keep the promise:
 
 1. A broken stream or a service that stops releases nothing, since the program may still be working.
 2. A timeout without pings ends the session. Otherwise a frozen program would hold its locks for ever.
-3. A grant that is lost early, as by a deletion, is released in the cluster only when the program has released
-   it, or its promise has run out.
+3. A grant may be lost early, for example by a deletion. It is still released in the cluster only when the
+   program has released it, or its promise has run out.
 
 A session with a *secret* can move: the program opens it at another node, with the next generation and the
 tickets of its grants (``tickets.py``). That node promises nothing about a grant until its group has answered.
@@ -45,9 +45,9 @@ drift."""
 HOLDS_MAX: Final = 32_768
 EARLY_SHARE: Final = 0.1
 EARLY_S_MAX: Final = 0.25
-"""In an outage, a call fails shortly before its deadline: earlier by ``EARLY_SHARE`` of its timeout, but by
-at most ``EARLY_S_MAX`` seconds. At the deadline itself, the caller's library reports an error of its own,
-which names no group."""
+"""In an outage, a call fails shortly before its deadline, so that its error can name the unavailable groups.
+At the deadline itself, the caller's gRPC library would report a generic timeout. The call fails early by the
+fraction ``EARLY_SHARE`` of its timeout, but by at most ``EARLY_S_MAX`` seconds."""
 _PAUSE_S: Final = 0.01
 NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
 
@@ -81,8 +81,8 @@ class MovableStream(Protocol):
 
 
 class Unsettled(Exception):
-    """Raised when a call needs a grant that the program claimed after a move, and the grant's group has not
-    confirmed it yet. The call has had no effect."""
+    """Raised when a call needs a grant that is not confirmed yet. After its session has moved, a program
+    claims its grants again, and each grant's group must confirm the claim. The call has had no effect."""
 
     def __init__(self, settled: trio.Event) -> None:
         self.settled: Final = settled
@@ -96,7 +96,8 @@ class _Hold:
     def __init__(self, held: Held) -> None:
         self.held: Final = held
         self.last_named_s = trio.current_time()
-        """When the program last got the grant or named it in a ping, and so was told how long it is valid."""
+        """When the program last received the grant, or listed it in a ping. Both events tell the program how
+        long the grant is valid."""
         self.until = 0
         self.is_lost = False
         self.dropped: trio.Event | None = None
@@ -105,8 +106,8 @@ class _Hold:
 
 
 class Session:
-    """The session of one remote program, or the implicit session for all calls that one caller makes without
-    a session."""
+    """The session of one remote program. A caller whose calls name no session gets one implicit session for
+    all these calls."""
 
     client: Client
     _nursery: trio.Nursery
@@ -164,7 +165,7 @@ class Session:
         try:
             session_id = b"" if self.moving is None else self.moving.session_id
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
-                # Programs replace a lost session without saying so.
+                # A program does not say whether this session replaces a lost session, so assume that it does.
                 self.client.driver.core.mark_as_successor()
                 on_started()
                 try:
@@ -181,7 +182,9 @@ class Session:
         if self._send_promise is not None and not is_given_up:
             self.client.driver.keeps_session = True  # Release nothing: the program may still be working.
         for hold in self._holds.values():
-            hold.held.leave_to_session()  # So a lock's delay applies, and a task counts a lost worker.
+            # Let the grant end with the session. A lock's delay then applies, and a queue's task counts a
+            # lost worker.
+            hold.held.leave_to_session()
             if hold.dropped is not None:
                 hold.dropped.set()
         for scope in (*self._call_deadlines, self._nursery.cancel_scope):
@@ -295,8 +298,8 @@ class Session:
     # --- Outages --------------------------------------------------------------------------------------
 
     def describe_outage(self) -> str:
-        """Returns a suffix for the error message of a timed-out call, naming the nodes or groups that do not
-        answer the session's calls. Returns an empty string if there are none."""
+        """Returns a suffix for the error message of a timed-out call. The suffix names the nodes or groups
+        that do not answer the session's calls. It is empty if all of them answer."""
         driver = self.client.driver
         reason = driver.describe_wait_reason()
         if reason:
@@ -306,8 +309,8 @@ class Session:
         return reason and f"; {reason}"
 
     def needed_groups(self) -> set[GroupId]:
-        """Returns the groups in which the program has calls, grants or watches, or in which it cancelled a
-        call during an outage that still lasts."""
+        """Returns the groups that the program depends on. These are the groups in which it has calls, grants
+        or watches. A group also counts if it is still down after the program cancelled a call to it."""
         groups = self.client.driver.core.groups
         self._missed_groups.intersection_update(number for number in groups if groups[number].backoff.tries)
         needed = self._missed_groups | {number for number, group in groups.items() if group.is_in_use}
@@ -336,8 +339,8 @@ class Session:
     # --- Promises -------------------------------------------------------------------------------------
 
     def on_ping(self, program_clock_us: int, numbers: Sequence[int], trouble: str = "") -> None:
-        """Renews the session and the grants listed in ``numbers``, and releases the grants that the program
-        has not listed for a whole timeout. ``trouble`` says why another node may serve the program better."""
+        """Renews the session, and the grants listed in ``numbers``. Releases each grant that no ping has
+        listed for a whole timeout. ``trouble`` says why another node may serve the program better."""
         self._check_open()
         if not 0 <= program_clock_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
             raise ValueError(f"a ping has a clock from 0, in microseconds, and up to {HOLDS_MAX} grants")
@@ -385,7 +388,8 @@ class Session:
     def _valid_until(self, hold: _Hold | None) -> int:
         if hold is None or hold.is_lost or hold.held.is_done:
             return 0
-        # Read first, so that a pause can only shorten the promise.
+        # Read the clock before the grant's remaining time, so that a pause between the two can only shorten
+        # the promised validity.
         since_s = trio.current_time() - self._last_ping_s
         if left_s := hold.held.remaining():
             hold.until = self._program_clock_us + int(

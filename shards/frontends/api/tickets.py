@@ -1,4 +1,5 @@
-"""Tickets, from which another node rebuilds a program's grants when it takes the session over.
+"""Encodes and decodes tickets. A ticket describes one grant of a program, so that another node can rebuild
+the grant when it takes over the program's session.
 
 A ticket is untrusted input from the program, and proves nothing. It only identifies a grant. The grant is
 valid if its group lists it for this session (``router/session/delivery/takeover.py``).
@@ -50,8 +51,8 @@ their other fields."""
 
 
 class _Part(msgspec.Struct, array_like=True):
-    """The part of a ticket that identifies a grant of one primitive. Nodes of later releases read it, so only
-    add fields at the end."""
+    """The part of a ticket that identifies a grant of one primitive. Nodes of later releases read this
+    format, so add new fields only at the end."""
 
     namespace: str
     name: str
@@ -119,8 +120,8 @@ class RebuiltGrant(NamedTuple):
     number: int
     held: Held | None
     is_whole: bool
-    """False if the grant is lost, wholly or in part. For a grant of several locks, ``held`` then has the
-    locks that remain."""
+    """False if the grant is lost, wholly or in part. If only some of a grant's locks are lost, ``held`` has
+    the remaining locks."""
 
 
 class Claims:
@@ -183,9 +184,9 @@ class Claims:
 
 
 async def _retry_until_success(attempt: Callable[[], Awaitable[object]]) -> None:
-    """Repeats a call until it succeeds. A claim must not be abandoned before its group has answered. That
-    answer would then release the grant, while the program still relies on the validity that the previous node
-    promised."""
+    """Repeats a call until it succeeds. Retrying for ever is necessary when a program claims a grant after a
+    move. If the claim were abandoned, the group's late answer would release the grant. The program would
+    still rely on it, for as long as the previous node had promised."""
     while True:
         try:
             await attempt()

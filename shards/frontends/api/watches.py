@@ -1,6 +1,6 @@
 """Sends the events of a watch as fast as the program reads them, each with a position to continue from.
 
-One change of an etcd key space can be many events, between which the Python client has no position.
+One change of an etcd key space can produce many events, and the Python client has no position between them.
 ``POSITION+N`` then stands for N events after that position. A primitive that does not exist has no position
 either. ``CREATION`` then stands for the moment before its first event.
 
@@ -23,8 +23,8 @@ from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange, Pace
 
 STALLED_MAX: Final = 16
-"""The maximum number of a service's watches that may stay open indefinitely while their programs do not
-read."""
+"""A watch is stalled while its program does not read. At most this many stalled watches of a service stay
+open indefinitely. Further stalled watches close after ``STALL_S``."""
 STALL_S: Final = 0.05
 """The seconds that a stalled watch stays open when ``STALLED_MAX`` other watches are already stalled."""
 
@@ -89,7 +89,8 @@ async def serve_watch(
                     position = position.merged(known_position)
                     continue
                 may_create = position is None and not events.is_listing and "revision" not in options
-                # The event that ends an empty listing must come before a position does.
+                # An initial listing must end with its closing event, even if it is empty. Report no position
+                # before that event.
                 is_missing = may_create and not options.get("initial")
                 send(None)
                 has_begun = True
@@ -115,8 +116,8 @@ async def serve_watch(
         except BadPosition as error:
             if not has_begun:
                 raise
-            # The watch reached this position itself; the program did not supply it. So the position was
-            # valid, and its history has since been dropped.
+            # The position came from the watch itself, not from the program. So it was valid once, and the
+            # history has been compacted since.
             raise Compacted(f"the watch cannot continue: {error}") from error
         except (WatchOverflow, Unavailable) as error:
             if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):

@@ -18,8 +18,8 @@ WATCHES_MAX: Final = 500_000
 WAITING_MAX: Final = 100_000
 """The maximum number of calls that wait for a lock or a leadership."""
 KEY_BYTES: Final = 1024
-"""Toward ``WATCHES_MAX`` and ``WAITING_MAX``, a watch or a call counts one extra time for every ``KEY_BYTES``
-bytes of its keys."""
+"""Long keys count extra toward ``WATCHES_MAX`` and ``WAITING_MAX``. A watch or a waiting call counts as one,
+plus one more for every ``KEY_BYTES`` bytes of its keys."""
 CALLER: Final[ContextVar[Caller]] = ContextVar("caller", default=UNKNOWN_CALLER)
 """The caller that the current task serves, for the audit log."""
 

@@ -1,8 +1,8 @@
 """Answers the most frequent calls, ``Put`` and ``Range``, without a task for each.
 
-A request becomes a call of the caller's client, whose outcome is passed to a callback in this module. The
-messages are parsed and encoded by hand. Any unusual request is handed to a task, see
-:mod:`quorate.shards.frontends.etcd.services.keys`.
+Each caller has an in-process Quorate client. A request becomes a call on that client, and a callback in this
+module gets the outcome. The messages are parsed and encoded by hand. Any unusual request is handed to a task,
+see :mod:`quorate.shards.frontends.etcd.services.keys`.
 """
 
 from __future__ import annotations
@@ -154,7 +154,8 @@ class _DirectCall:
 
 
 class DirectCalls:
-    """Serves one caller's ``Put`` and ``Range`` calls with callbacks, without a task for each call."""
+    """Serves one caller's ``Put`` and ``Range`` calls with callbacks, which is cheaper than starting a task
+    for each call."""
 
     __slots__ = (
         "_core",
@@ -241,8 +242,8 @@ class DirectCalls:
 
     def _end_call(self, direct_call: _DirectCall) -> bool:
         """Stops tracking a call. Returns False if the call had already ended."""
-        # Both attributes refer to methods of this call. Break these reference cycles, or they would keep the
-        # garbage collector busy.
+        # Both attributes refer back to methods of ``direct_call``. Break these reference cycles, or they
+        # would keep the garbage collector busy.
         direct_call.asked = direct_call.call.cancel = None
         return self._in_progress.pop(direct_call, 0) is None
 
@@ -252,7 +253,7 @@ class DirectCalls:
         return bool(self._in_progress)
 
     def fail_overdue(self, begun_by_ms: int, error: Exception) -> None:
-        """Fails with ``error`` all calls that began at or before ``begun_by_ms``."""
+        """Fails all calls that began at or before ``begun_by_ms``, and reports ``error`` to their clients."""
         failure = self._to_failure(error)
         for direct_call in list(self._in_progress):
             if direct_call.begun_ms > begun_by_ms:

@@ -1,7 +1,7 @@
 """Serves the key space of one namespace to clients of etcd, at one address of the node.
 
-Each caller acts through a client of Quorate inside this process, which has the caller's rights. So the engine
-checks its rights and quotas, as for any client.
+Each caller gets its own Quorate client inside this process. That client has the caller's rights, so the
+engine checks rights and quotas as it does for any client.
 """
 
 from __future__ import annotations
@@ -75,14 +75,16 @@ CALLERS_MAX: Final = 10_000
 """The maximum number of callers that have an open client at once. Callers with the same address, user and
 token count as one."""
 SPARE_DIVISOR: Final = 10
-"""One in this many of the node's permitted connections is kept free for clients other than etcd callers."""
+"""The node's connection limit, divided by this value, is the number of connections reserved for clients that
+do not use the etcd API."""
 NEARLY_FULL: Final = 0.9
-"""When this share of the limit on callers is in use, idle clients are closed early: as soon as their last
-call must have timed out."""
+"""Once the number of callers reaches this fraction of its limit, idle clients are closed early. A client is
+then closed as soon as it has been idle for longer than the request timeout."""
 CREATE_RETRY_S: Final = 1.0
 """The seconds to wait before retrying to create the key space, after an attempt has failed."""
 SWEEP_INTERVAL_S: Final = 1.0
-"""How often the gateway checks for direct calls that have timed out, and for idle clients."""
+"""The interval at which the gateway closes idle clients, and fails timed-out direct calls (calls that run
+without a task)."""
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """The handler of a unary etcd method. It returns the fields of the response, or the encoded response."""
@@ -108,7 +110,7 @@ ETCD: Final = Dialect(
 
 
 class _Session:
-    """One caller's client, and its calls to the key space."""
+    """The state for one etcd caller: its in-process Quorate client, and its calls in progress."""
 
     def __init__(
         self, space: KeySpace, lines: WaitQueues, random: Random, driver: ClientDriver, direct: DirectCalls
@@ -157,7 +159,7 @@ class Gateway:
         settings: EtcdSettings,
     ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. ``address`` is the
-        node's address for native clients. ``soon`` is the method ``soon`` of the node's ``Loop``."""
+        node's address for native clients. ``soon`` is the node's ``Loop.call_soon``."""
         gate, limits = door.gate, door.limits
         self._node: Final = node
         self._address: Final = address
@@ -247,7 +249,7 @@ class Gateway:
             self._feed.space = self._node_space
             await (
                 self._poll_leader()
-            )  # Learn the term, or a node without a replica would report too low a one.
+            )  # Learn the current term first. A node without a replica would report too low a term.
             self._ready.set()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(keep_running, "compacting etcd's keys", self._compact, self._node_space)
@@ -414,13 +416,14 @@ class Gateway:
             nursery.cancel_scope.cancel()
 
     def _end_session(self, caller: Caller) -> None:
-        """Closes the caller's client, if it has one."""
+        """Closes the caller's in-process client, if that client is open."""
         session = self._sessions.pop(caller, None)
         if session is not None:
             session.ended.set()
 
     def _end_idle(self) -> None:
-        """Closes the clients that nothing has used for a while, or whose callers may not read any more."""
+        """Closes the in-process clients that have been idle for a while, or whose callers have lost the right
+        to read."""
         is_nearly_full = len(self._sessions) >= NEARLY_FULL * self._callers_max
         idle_limit_s, now_s = (
             REQUEST_TIMEOUT_S + SWEEP_INTERVAL_S if is_nearly_full else IDLE_S,
@@ -434,8 +437,8 @@ class Gateway:
 
     @asynccontextmanager
     async def _open_renewal_space(self, caller: Caller) -> AsyncIterator[KeySpace]:
-        """Yields the key space through a second client of the caller, so that lease renewals do not queue
-        behind the caller's other commands."""
+        """Yields the key space as seen through a second client for ``caller``. Lease renewals use that
+        client, so that they do not queue behind the caller's other commands."""
         name = f"etcd client at {caller.address}, renewing leases"
         async with attach([self._address], partial(self._dial, caller), name=name) as client:
             client.driver.soon = self._soon
@@ -526,8 +529,8 @@ class Gateway:
 
     def _make_handler(self, name: str, method: Method, *, waits: bool = False) -> Unary:
         """Returns the gRPC handler that decodes a request, runs ``method`` in the caller's session, and
-        encodes the response. ``waits`` says that the call may block for long; it is then ended if its caller
-        loses the right to write."""
+        encodes the response. ``waits`` says that the call may block for a long time. Such a call is ended if
+        its caller loses the right to write."""
         stem = "Compaction" if name == "Compact" else name  # All other messages are named after the method.
         request_type, response_type = f"{stem}Request", f"{stem}Response"
 

@@ -1,4 +1,4 @@
-"""Refuses and ends the calls that require a leader while the key space has none.
+"""Fails the calls that require a leader while the key space has no leader.
 
 That is how programs such as Kubernetes learn that their node is cut off, and go to another one.
 Any call that fails for lack of a leader also names the group, in a trailer.
@@ -36,15 +36,16 @@ class Group(Protocol):
         """Returns the id of the node that leads the group, or 0 if this node knows no leader."""
 
     def patience(self) -> float:
-        """Returns the factor by which to scale timeouts. It depends on the configured election timeout."""
+        """Returns the factor by which to scale timeouts. The factor depends on the configured election
+        timeout."""
 
     def outage(self) -> str:
         """Returns an error text that names the group if it has no leader, and otherwise an empty string."""
 
 
 class LeaderMonitor:
-    """Monitors whether a key space has a leader, and fails the calls that require a leader while it has
-    none."""
+    """Monitors whether a key space has a leader. While there is no leader, it fails the calls that require
+    one."""
 
     def __init__(self, group: Group) -> None:
         self._group: Final = group
@@ -57,8 +58,8 @@ class LeaderMonitor:
         """The number of leader changes that this node has seen."""
 
     async def run(self, ask: Callable[[], Awaitable[bool]]) -> None:
-        """Polls for the leader until cancelled, and ends the streams that require a leader if there is none
-        for too long. ``ask`` queries other nodes for the leader if this node cannot tell by itself, and
+        """Polls for the leader until cancelled. If there is no leader for too long, it ends the streams that
+        require a leader. ``ask`` queries other nodes if this node cannot determine the leader by itself, and
         returns whether it sent a query."""
         while True:
             began_s, patience = trio.current_time(), self._group.patience()
@@ -85,8 +86,8 @@ class LeaderMonitor:
             await trio.sleep(_PAUSE_S)
 
     def add_outage_cause(self, failure: Failure) -> Failure:
-        """Returns ``failure`` with a trailer that names the leaderless group, if the lack of a leader may
-        have caused it. Otherwise returns it unchanged."""
+        """Adds a trailer to ``failure`` that names the leaderless group, if the lack of a leader may have
+        caused the failure. Returns the new failure, or otherwise the original."""
         may_lack_leader = failure.trailers is None and failure.text.startswith((TIMED_OUT, NO_LEADER))
         outage = self._group.outage() if may_lack_leader else ""
         return with_cause(failure, outage) if outage else failure
@@ -102,8 +103,8 @@ class LeaderMonitor:
             raise explained from None
 
     def wrap_unary(self, method: Unary) -> Unary:
-        """Wraps a unary method so that, while there is no leader, it refuses callers that require one. A call
-        that has begun is not interrupted, because its change may still take effect."""
+        """Wraps a unary method with a leader check. If a caller requires a leader and there is none, the call
+        is refused. A call that has begun is not interrupted, because its change may still take effect."""
 
         async def serve(peer: Peer, data: bytes) -> bytes:
             with self._explain_failures():
@@ -114,8 +115,8 @@ class LeaderMonitor:
         return serve
 
     def wrap_streaming(self, method: Streaming) -> Streaming:
-        """Wraps a streaming method so that, while there is no leader, it refuses callers that require one.
-        Their open streams are also ended when the leader is lost."""
+        """Wraps a streaming method with a leader check. If a caller requires a leader and there is none, the
+        call is refused. The open streams of such callers are also ended when the leader is lost."""
 
         async def serve(exchange: Exchange) -> None:
             with self._explain_failures():

@@ -1,13 +1,13 @@
 """Authenticates and authorizes the callers of the etcd API through the gate, and translates its denials into
 etcd's errors.
 
-The engine checks each command and query itself. But to a user without any right, a key space looks as if it
-had no keys, whereas etcd refuses the call. And the events of all watches come from one watch of the node. So
-each call and stream here needs the right to read.
+The engine checks each command and query itself. This module still requires the right to read for each call
+and stream, for two reasons. First, the engine shows an empty key space to a user without rights, whereas etcd
+refuses the call. Second, all watches get their events from one watch that runs with the node's own rights.
 
 gRPC clients send their token in the ``token`` or ``authorization`` metadata, with or without ``Bearer`` in
-any letter case. While access control is off, no token is refused, unless it replaces a certificate
-(``--allow-token-only``). When credentials change, clients see this:
+any letter case. While access control is off, any token is accepted. The exception is a token that replaces a
+certificate (``--allow-token-only``), which must be valid. When credentials change, clients see this:
 
 - A stream that began without a user before ``access on`` ends with UNAVAILABLE, so that its client logs in
   and resumes.
@@ -75,7 +75,8 @@ class Logins:
         """The number of calls that were refused because the gate could not identify their callers."""
 
     def is_login_required(self, peer: Peer) -> bool:
-        """Whether a caller has to log in: access control is on, or its token replaces a certificate."""
+        """Whether a caller has to log in. That is so if access control is on, or if the caller needs a token
+        in place of a certificate."""
         return needs_user(self._gate.access(), peer.caller)
 
     def find_permitted_reader(self, peer: Peer) -> Caller | None:
@@ -87,8 +88,8 @@ class Logins:
     def _identify_locally(self, peer: Peer, *, is_local: bool = False) -> Caller | None:
         if not is_local and self._gate.is_unsure(peer.caller):
             return None
-        # Clients keep sending their login token after access control is switched off, so no token is refused
-        # then. A valid token is still used, so that the client's calls continue when access control is
+        # Clients keep sending their login token after access control is switched off, so accept any token
+        # then. Still identify the caller by a valid token, so that its calls continue when access control is
         # switched on again.
         is_optional = not self.is_login_required(peer)
         if is_optional and not peer.token:
@@ -112,7 +113,7 @@ class Logins:
             try:
                 caller = await self._gate.identify(peer.caller, peer.token, needs_news=not is_local)
             except Denied as denied:
-                # If other nodes know the users already, the client should not wait for this one.
+                # If other nodes already know the users, fail at once, so that the client tries another node.
                 may_wait = trio.current_time() < due_s and not self._gate.has_missed_users
                 if denied.denial.cause != Cause.NO_NEWS or not may_wait:
                     raise self._count_and_translate(denied) from None
@@ -154,9 +155,9 @@ class Logins:
             raise translate_denial(denied.denial) from None
 
     def explain_denial(self, caller: Caller, failure: Failure) -> Failure:
-        """Returns ``failure``, or the actual reason if it is a permission error and the gate no longer admits
-        the caller. The engine only says that the call is not permitted, and clients log in again only if they
-        learn why."""
+        """Returns a more precise failure for a permission error, if the gate no longer admits the caller.
+        Otherwise returns ``failure`` unchanged. The engine only says that a call is not permitted, but
+        clients log in again only if the error names the real reason."""
         denial = self._gate.find_denial(caller) if failure.code == Status.PERMISSION_DENIED else None
         return translate_denial(denial) if denial is not None else failure
 

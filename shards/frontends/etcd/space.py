@@ -66,7 +66,8 @@ class RangeResult(NamedTuple):
     revision: int
     """The key space's current revision."""
     page: EtcdPage
-    """All the requested entries. The page reports more entries only if the request's limit cut it short."""
+    """All the requested entries. The page says that more entries exist only if the request's limit cut the
+    result short."""
 
 
 class KeySpace:
@@ -116,8 +117,8 @@ class KeySpace:
         )
 
     def _start_read(self, attempt: int = 0, *, is_local: bool = False) -> RangeReader:
-        # Pinning a revision needs a leader, but a local read must not. So a local read pins only on a retry,
-        # after a compaction has overtaken it.
+        # Pinning a revision against compaction needs a leader, but a local read must work without a leader.
+        # So a local read pins only when it is retried, after a compaction has removed its revision.
         command = None if is_local and not attempt else self.keeper._command
         query = partial(self._query, is_local=is_local)
         return RangeReader(query, command, counts=self._counts, bytes_max=ANSWER_BYTES_MAX)
@@ -146,11 +147,13 @@ class KeySpace:
 
         From feature level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster
         keeps these revisions for five more seconds, and a read that has begun pins its revision until it
-        ends. If a compaction still overtakes a read of the current revision, the read starts again.
+        ends. If a read asked for the current revision, and a compaction still removes that revision, the read
+        starts again.
 
-        ``is_kept`` is for a read that continues something, such as the listing of a removed range for a
-        watch. It may begin at a compacted revision that is still kept, and its size has no limit. It fails as
-        compacted only if the revision is gone. :meth:`scan` and :meth:`watch` have the same option."""
+        Set ``is_kept`` for a read that continues earlier work, for example to list a removed range for a
+        watch. Such a read may begin at a compacted revision that is still stored, and its size has no limit.
+        It fails as compacted only if the revision is gone. :meth:`scan` and :meth:`watch` have the same
+        option."""
         if is_kept:
             reading = RangeReader(self._query, self.keeper._command)
             return RangeResult(*await _with_etcd_errors(reading.range(key_range, is_kept=True)))
@@ -160,8 +163,8 @@ class KeySpace:
         )
 
     async def read_for_sorting(self, wanted: SortedRange, *, is_local: bool = False) -> RangeResult:
-        """Reads a range with a sort order, otherwise like :meth:`range`. The caller must still sort the
-        entries and apply the limit, since a few extra entries may be returned."""
+        """Reads a range that has a sort order. Apart from that, it works like :meth:`range`. The caller must
+        still sort the entries and apply the limit, since a few extra entries may be returned."""
         begin = partial(self._start_read, is_local=is_local)
         return RangeResult(
             *await _with_etcd_errors(
@@ -177,8 +180,8 @@ class KeySpace:
         is_local: bool = False,
         is_kept: bool = False,
     ) -> None:
-        """Passes the entries of a range to ``take``, page by page, and keeps none. Unlike :meth:`range`, it
-        does not retry if a compaction overtakes it."""
+        """Passes the entries of a range to the callback ``take``, page by page, without accumulating them.
+        Unlike :meth:`range`, it does not retry if a compaction removes the revision during the read."""
         uncounted = key_range._replace(flags=key_range.flags | EtcdFlag.UNCOUNTED)
         pages = PageReader(self._start_read(is_local=is_local), uncounted, is_kept=is_kept)
         while not pages.is_done:
@@ -210,7 +213,8 @@ class KeySpace:
 
 
 async def _call_with_retries(call: Callable[[], Awaitable[T]]) -> T:
-    """Calls the cluster, and retries while it is overloaded. Raises its error, or TooSlowError."""
+    """Calls the cluster, and retries while it is overloaded. Raises the call's own error, or TooSlowError
+    after ``REQUEST_TIMEOUT_S``."""
     pauses = RetryDelays(PAUSE_S, PAUSE_S_MAX)
     with trio.fail_after(REQUEST_TIMEOUT_S):
         while True:

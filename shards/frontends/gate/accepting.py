@@ -23,9 +23,10 @@ from quorate.shards.storage.store.forks import cancel_close_in_children, close_i
 
 _ACTIVITY: Final = "accepting a connection"
 ACCEPT_BATCH_MAX: Final = 16
-"""The maximum number of connections that are accepted before the node does other work. A busy node starts a
-round only every ``INTERVAL_MAX_S`` of ``shards/runtime/process/round_pacing.py``, and must take in the
-clients of a node that stops."""
+"""The maximum number of connections that are accepted before the node does other work. It must not be too
+low. A busy node starts a round only every ``INTERVAL_MAX_S`` (see
+``shards/runtime/process/round_pacing.py``), and must quickly accept all clients of another node that
+stops."""
 PAUSE_S: Final = 0.1
 """The seconds to wait before retrying when ``accept`` fails, usually because the process is out of file
 descriptors."""
@@ -75,8 +76,9 @@ class AcceptedStream:
 
 
 async def accept_all(listener: trio.abc.Listener[Any], poller: Poller | None, accept: Accept) -> NoReturn:
-    """Accepts connections until cancelled, then closes the listener. With a ``poller``, connections of a TCP
-    listener come as :class:`AcceptedStream`, else as the listener's own streams."""
+    """Accepts connections until cancelled, then closes the listener. If there is a ``poller`` and the
+    listener uses TCP, ``accept`` gets each connection as an :class:`AcceptedStream`. Otherwise it gets the
+    listener's own stream type."""
     async with listener:
         if poller is not None and isinstance(listener, trio.SocketListener):
             with _duplicate_socket(listener) as raw:
@@ -112,8 +114,8 @@ def _duplicate_socket(listener: trio.SocketListener) -> Iterator[socket.socket]:
 
 
 async def _accept_polled(raw: socket.socket, poller: Poller, accept: Accept) -> OSError:
-    """Accepts connections as the poller reports them, until ``accept`` fails on the socket. Returns that
-    error."""
+    """Accepts connections as the poller reports them, and passes each to the callback ``accept``. Runs until
+    the listening socket fails, and returns that error."""
     failed = trio.Event()
     errors: list[OSError] = []
 

@@ -40,8 +40,9 @@ class Authenticator:
         return self.access().has_expired(id, time.time())
 
     def match_token(self, text: str) -> Token | None:
-        """Returns the token that ``text`` presents the correct secret for, even if it has expired. Returns
-        None if there is none, or if the token still needs its argon2 check (see :meth:`needs_slow_check`)."""
+        """Returns the stored token whose id and secret match ``text``, even if that token has expired.
+        Returns None if no token matches, or if the token still needs its argon2 check (see
+        :meth:`needs_slow_check`)."""
         id, secret = split_token(text)
         token = self.access().tokens.get(id)
         is_match = token is not None and hmac.compare_digest(self._fingerprint(token), fingerprint_of(secret))
@@ -54,13 +55,14 @@ class Authenticator:
         return token is not None and not self._fingerprint(token) and not self.has_expired(token.id)
 
     async def run_slow_check(self, text: str, address: str) -> None:
-        """If the token in ``text`` needs it, checks its secret with argon2, and caches the fingerprint if it
-        is correct. ``address`` is the caller's address, for fair queuing."""
+        """Checks the secret in ``text`` with argon2, and caches its fingerprint if the secret is correct.
+        Does nothing if the token needs no such check. ``address`` is the caller's address, for fair
+        queuing."""
         if not self.needs_slow_check(text):
             return
         id, secret = split_token(text)
-        # Three nested queues: by token and address, by token, and global. Each admits one check at a time to
-        # the next, so the global queue has at most one check per token.
+        # A check passes three queues in turn: one per token and address, one per token, and a global queue.
+        # Each queue lets one check through at a time. So the global queue has at most one check per token.
         async with self._take_turn((id, address)), self._take_turn(id), self._take_turn(None):
             if self.needs_slow_check(text):  # An earlier check in the queue may have cached it.
                 stored = self.access().tokens[id].hash
@@ -88,7 +90,7 @@ class Authenticator:
             async with queue:
                 yield
         finally:
-            if not queue.locked():  # If it had waiters, the first one now holds the lock.
+            if not queue.locked():  # If the lock had waiters, the first waiter now holds it.
                 self._queues.pop(key, None)
 
 

@@ -1,13 +1,14 @@
 """Tracks whether this node knows the cluster's current users and tokens. *News* is a confirmation by the
 leader of group 0 that the node is up to date.
 
-Only a leader of group 0 can tell. A node that was away, or is cut off, may have missed a new token, or that
-an old one was revoked. So in a cluster with users it serves no client before the first news since its start,
-and it asks for news before it refuses an unknown token.
+Only the leader of group 0 knows for certain. A node that was down, or is cut off, may have missed a new token
+or a revocation. So in a cluster with users, a node that has just started serves no client until it gets news.
+It also asks for news before it refuses an unknown token.
 
-A node that knows no users may have missed the first ones. But if there are none, it has to work while group 0
-has no leader. So before the first news it serves clients only if each peer so far has said in its handshake
-that access control is off. A client can then access no more than it could at a partitioned node.
+A node that knows no users may have missed the creation of the first users. But a cluster that really has no
+users must keep working while group 0 has no leader. So such a node serves clients before its first news on
+one condition: every peer that has connected so far has said in its handshake that access control is off. A
+client can then access no more than it could at a partitioned node.
 """
 
 from __future__ import annotations
@@ -69,7 +70,8 @@ class ClusterNews:
         self.is_starting = True
         """Whether the node has only just started, so that running peers may not have connected yet."""
         self.is_catch_up_required = False
-        """Whether a peer has connected without saying that access control is off."""
+        """Whether access control may be on, according to some peer. It is set when a peer connects and does
+        not say that access control is off."""
 
     @property
     def must_catch_up(self) -> bool:
@@ -91,7 +93,7 @@ class ClusterNews:
                     await (self._waiting.park() if self._is_asking else self._ask_once())
         finally:
             if not self._is_asking:
-                self._waiting.unpark()  # The next caller asks now.
+                self._waiting.unpark()  # Wake the next waiting caller, so that it sends the next query.
         return self._last_confirmed >= wanted
 
     def send_query(self, done: Callable[[], object] = lambda: None) -> None:

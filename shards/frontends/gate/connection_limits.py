@@ -16,8 +16,8 @@ UNAUTHENTICATED_BYTES_MAX: Final = 16 << 20
 """The maximum total size of the incomplete requests and unread responses of a port's unauthenticated
 connections."""
 LINGERING_MAX: Final = 64
-"""The maximum number of unauthenticated connections that may make calls, such as health checks, and stay open
-past the greeting timeout."""
+"""Limits the unauthenticated connections that stay open past the greeting timeout. Only connections that have
+made a call, such as a health check, count toward this limit."""
 UNAUTHENTICATED_CALLS_MAX: Final = 16
 UNAUTHENTICATED_CALL_BYTES_MAX: Final = 4096
 """The limits on the number of calls in progress on one unauthenticated connection, and on each call's size.
@@ -25,8 +25,8 @@ They are enough to log in."""
 UNREAD_BYTES_MAX: Final = 1 << 20
 """If a client leaves more than this many bytes of answers unread, the node stops reading its requests."""
 UNREAD_S: Final = 40.0
-"""A connection is closed if its client has too many unread answers, and reads none of them for this many
-seconds."""
+"""The timeout for a client that has too many unread answers. If it reads none of them for this many seconds,
+its connection is closed."""
 
 
 class ClientLimits(NamedTuple):
@@ -37,8 +37,9 @@ class ClientLimits(NamedTuple):
     per_user: int | None = None
 
     def share(self, limit: int | None) -> int | None:
-        """Returns how many connections an address or a user with the limit ``limit`` may have when in-process
-        clients are counted too: at least the default share. Returns None if there is no limit."""
+        """Returns the limit for one address or user when in-process clients are counted too. That is the
+        configured ``limit``, or the default share of all connections if that is higher. Returns None if
+        ``limit`` is None."""
         return None if limit is None else max(limit, default_share(self.all))
 
 
@@ -79,9 +80,10 @@ class ConnectionLimit:
 
 
 class SessionShares:
-    """Limits the sessions of each user to nine tenths of a port's sessions, or more if the user's connection
-    limit is a larger fraction. Only callers without a user are counted by address, so that one user cannot
-    lock out the other users on its host."""
+    """Limits how many of a port's sessions one user may have. The limit is nine tenths of them, or a larger
+    fraction if the user may have a larger fraction of the connections. Callers without a user are limited by
+    address instead. Users are not limited by address, so that one user cannot lock out the other users on its
+    host."""
 
     def __init__(self, sessions: int, limits: ClientLimits) -> None:
         self._users, self._addresses = (

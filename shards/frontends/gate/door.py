@@ -1,10 +1,11 @@
 """Limits the number of connections at one port, and the resources that unauthenticated connections can use.
 
-The door never lets unauthenticated connections keep a user out. If it needs room, it closes the oldest of
-them: a user's connection is admitted within a few round trips, so it is never the oldest for long.
+The door never lets unauthenticated connections keep a user out. If it needs room, it closes the oldest
+unauthenticated connection. A real user's connection is authenticated within a few round trips, so it is
+unlikely to become the oldest.
 
-Spare connections, which their clients can do without, do not keep a user out either: the door closes them all
-before any limit is near.
+A *spare* connection is one that its client can do without. Spare connections do not keep a user out either,
+because the door closes them well before any limit is reached.
 """
 
 from __future__ import annotations
@@ -70,14 +71,15 @@ class Visit:
         self.shown = peer_identity
         """The caller as identified by the connection alone, without a token: its address and certificate."""
         self.end = end
-        """A function that closes the connection, given the reason. Each port replaces it with one that also
-        reports the reason in its protocol."""
+        """A function that closes the connection, given the reason. Each port replaces this function with its
+        own, which also reports the reason in the port's protocol."""
         self.certificate: Certificate | None = None
         self.address = self.user = ""
-        """The address and user whose connection limits this connection counts toward; each is empty if it is
-        not counted."""
+        """The address and the user under which this connection is counted for the connection limits. Each is
+        empty if the connection is not counted that way."""
         self.share_owners = "", ""
-        """The (address, user) whose shares of the port's connections this connection counts toward."""
+        """The (address, user) under which this connection is counted for the share limits. These limit the
+        fraction of the port's connections that one address or user may have."""
         self.since_s = trio.current_time()
         self.is_greeted = False
         """Whether the client has sent the first message of the port's protocol. If that takes too long, the
@@ -117,14 +119,15 @@ class Door:
         self._users: Final = ConnectionLimit(limits.per_user)
         self._address_shares: Final = ConnectionLimit(limits.share(limits.per_address))
         self._user_shares: Final = ConnectionLimit(limits.share(limits.per_user))
-        """The per-user share of the port. Unlike ``_addresses`` and ``_users``, the two shares count every
-        admitted connection that ``limits.all`` counts, including in-process clients. So a caller cannot fill
-        this port by also connecting through another port."""
+        """Limits each user's share of the port's connections. ``_address_shares`` does the same for each
+        address. Unlike ``_addresses`` and ``_users``, these two count every admitted connection, including
+        in-process clients. So a caller cannot fill this port by also connecting through another port."""
         self._visits: Final[dict[Visit, None]] = {}
         self._unauthenticated: Final[OrderedDict[Visit, None]] = OrderedDict()
         """The connections whose callers are not authenticated, oldest first."""
-        # A standby that relays connections cannot tell which of them to close, and it has room for fewer than
-        # this process. So this door must close unauthenticated connections before the standby is full.
+        # A standby that relays connections has a lower connection limit than this process, and does not know
+        # which connections are unauthenticated. So this door must close unauthenticated connections before
+        # the standby is full.
         share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
         self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
         self._spares: Final[dict[Visit, None]] = {}
@@ -163,9 +166,9 @@ class Door:
         return visit
 
     def count_address(self, visit: Visit) -> None:
-        """Counts the connection toward its address's limit, which also makes :meth:`admit` apply the per-user
-        limit. Clients inside the process skip this, since their callers are counted at another port. Raises
-        :class:`Denied`."""
+        """Counts the connection toward its address's limit. :meth:`admit` applies the per-user limit only to
+        connections that were counted here. Clients inside the process skip this, since their callers are
+        counted at another port. Raises :class:`Denied`."""
         address = connection_count_key(visit.shown.address)
         while not self._addresses.take(address):
             if not self._make_room(address):
@@ -213,8 +216,9 @@ class Door:
         self._unauthenticated.pop(visit, None)
 
     def mark_spare(self, visit: Visit) -> None:
-        """Marks an admitted connection as spare: its client can do without it. Raises :class:`Denied` well
-        before the door would start closing spare connections, so that they do not displace one another."""
+        """Marks an admitted connection as spare, which means that its client can do without it. Raises
+        :class:`Denied` if the port is more than half full. That is well before the door starts closing spare
+        connections, so new spare connections do not displace older ones."""
         if len(self._visits) > self._lowest_limit // 2:
             raise Denied(_NO_SPARES)
         self._spares[visit] = None
@@ -258,7 +262,9 @@ class Door:
             self._buffered[visit] = size
         else:
             self._buffered.pop(visit, None)
-        if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has lapsed; closing others would not help.
+        # Such a large buffer means that the connection's token has lapsed. Close this connection, since
+        # closing others would not help.
+        if size > UNAUTHENTICATED_BYTES_MAX // 2:
             self.end(visit, _DISPLACED)
         while self._buffered_bytes > UNAUTHENTICATED_BYTES_MAX:
             self.end(next(iter(self._buffered)), _DISPLACED)
@@ -407,9 +413,9 @@ class Door:
                 stream.socket.close()
 
     async def _handshake(self, entrance: Entrance, stream: Any, visit: Visit) -> Transfer | None:
-        """Reads a standby's relay label and performs the TLS handshake, as far as they apply, to learn the
-        caller's address and certificate. Returns the ``Transfer`` for the connection, or None if it is
-        refused or lost."""
+        """Learns the caller's address and certificate. If a standby relays the connection, this first reads
+        the standby's label. If TLS is on, it then performs the TLS handshake. Returns the ``Transfer`` for
+        the connection, or None if the connection is refused or lost."""
         credentials, transfer = self.gate.credentials, entrance.transfer
         try:
             if self.gate.relay_key:

@@ -1,5 +1,5 @@
-"""Implements etcd's alarms: the alarms stored in the key space, and a NOSPACE alarm that lasts only while
-this node's disk is full."""
+"""Implements etcd's alarms. Most alarms are stored in the key space. In addition, a node reports a NOSPACE
+alarm while its own disk is full."""
 
 from __future__ import annotations
 

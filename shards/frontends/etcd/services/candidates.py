@@ -1,7 +1,8 @@
 """Tracks the candidates of a lock or an election (the keys under ``name/``), for the calls that wait for
 their turn.
 
-The keys are read once, and then kept up to date by the feed. So the cost of a long queue is linear.
+The keys are read once, and then kept up to date by the change feed. So the total cost grows only linearly
+with the number of candidates.
 """
 
 from __future__ import annotations
@@ -71,8 +72,8 @@ class _Candidates(Subscriber):
 
 
 class _WaitQueue(_Candidates):
-    """The calls at this node that wait for one lock or election. Only the first call is woken, and it wakes
-    the next."""
+    """The calls at this node that wait for one lock or election. A change wakes only the first call. When
+    that call ends, it wakes the next call."""
 
     def __init__(self, name: bytes, feed: Feed) -> None:
         super().__init__(name, feed)
@@ -83,12 +84,12 @@ class _WaitQueue(_Candidates):
         parking lot in which it waits)."""
         self._serial: Final = count()
         self._deleted_up_to = 0
-        """Callers' keys that were created at or before this revision belonged to a key space that has been
-        deleted."""
+        """If a caller's key was created at or before this revision, it belonged to a key space that has since
+        been deleted."""
 
     def take(self, batch: Batch) -> bool:
-        """Applies a batch of added and removed candidates, and wakes the first waiting call if it is now its
-        turn. Always returns True."""
+        """Applies a batch of added and removed candidates. Wakes the first waiting call if its turn has come.
+        Always returns True."""
         self._apply(batch)
         self._wake()
         return True
@@ -114,8 +115,8 @@ class _WaitQueue(_Candidates):
                 lot.unpark()
 
     async def _ensure_loaded(self, space: KeySpace, created: int) -> None:
-        """Reads the candidates from the key space, unless the change feed keeps them current or they already
-        include the revision ``created``."""
+        """Reads the candidates from the key space if the cached copy may be out of date. No read is needed if
+        the change feed keeps the copy current, or if the copy already includes the revision ``created``."""
         async with self._reading:
             if self.cursor is None and self._revision < created:
                 newest = max(created, self._waiting[-1][0] if self._waiting else 0)
@@ -156,9 +157,9 @@ class WaitQueues:
         self._queues: Final[dict[bytes, _WaitQueue]] = {}
 
     async def wait(self, space: KeySpace, name: bytes, created: int) -> None:
-        """Waits until no key below the name is older than the revision ``created``, even through periods
-        without a leader. The caller's own key may be gone by then. Raises Failure if too many calls wait, if
-        this node cannot get events, or if the caller, who uses ``space``, may not read."""
+        """Waits until no key under ``name/`` is older than the revision ``created``. The wait continues
+        through periods without a leader. The caller's own key may be gone by the end. Raises Failure if too
+        many calls are waiting, if this node cannot get events, or if the caller may not read ``space``."""
         queue = self._queues.get(name)
         if queue is None:
             queue = self._queues[name] = _WaitQueue(name, self.feed)
@@ -193,8 +194,8 @@ class Observer(_Candidates):
         return True
 
     def on_compacted(self, oldest: int) -> None:
-        """Handles a gap in the event history: has the candidates read again, so that the stream continues
-        with the current leader."""
+        """Handles a gap in the event history. It marks the cached candidates as stale, so that the stream
+        reads them again and continues with the current leader."""
         self._revision = 0
         self._wakeup.unpark()
 

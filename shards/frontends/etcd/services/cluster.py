@@ -72,7 +72,8 @@ class Cluster:
                 "peerURLs": [f"{scheme}://{peer}"],
                 "clientURLs": [f"{scheme}://{address}"] if address else [],
             }
-        # Clients that take their endpoints from this list need the standbys.
+        # List the standbys too, because clients that take their endpoints from this list must be able to fail
+        # over to them.
         standbys: dict[str, str] = {}
         if database is not None:
             standbys.update(database.list_peer_addresses(etcd_service(self._namespace)))

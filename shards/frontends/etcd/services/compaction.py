@@ -1,12 +1,12 @@
 """Compacts a key space automatically, by the age of its revisions or by their number.
 
 Every node computes the revision to compact to. The leader of the key space's group sends an ordinary
-compaction command. Another node sends it only if the leader has not, since the leader might not serve the
-etcd API.
+compaction command. The leader might not serve the etcd API, so the other nodes send the command too if the
+leader has not done so in time.
 
-A compaction by age comes up to 20% late. Any compaction rejects new reads of earlier revisions at once, and
-frees their space five seconds later. A read that takes over a second keeps its revision until ten seconds
-after it ends.
+A compaction by age may be late by up to 20% of the retention period. Any compaction rejects new reads of
+earlier revisions at once, and frees their space five seconds later. A read that takes longer than a second
+pins its revision, until ten seconds after the read ends.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ AGE_INTERVAL_S_MAX: Final = 60.0
 times per retention period."""
 _CHECKS_PER_RETENTION: Final = 10
 _FOLLOWER_DELAY_POLLS: Final = 4
-"""A node that is not the leader compacts to a revision only once that has been due for this many polls."""
+"""A node that is not the leader waits for this many polls before it compacts to a due revision. This lets the
+leader go first."""
 
 
 class CountPolicy:
@@ -49,8 +50,9 @@ class CountPolicy:
         self._previous_revision = 0
 
     async def due(self, revision: int) -> int:
-        """Returns the oldest revision to keep, or 0 to keep all. Counts back from the revision of the
-        previous poll, so that a burst of writes cannot compact a revision that a reader has just seen."""
+        """Returns the oldest revision to keep, or 0 to keep all. The policy counts back from the revision of
+        the previous poll, not the current ``revision``, so that a burst of writes cannot compact a revision
+        that a reader has just seen."""
         seen, self._previous_revision = self._previous_revision, revision
         return max(0, seen - self._kept)
 
@@ -67,11 +69,12 @@ class AgePolicy:
         self._file: Final = file
         self._cluster: Final = cluster
         self._marks: Final = deque(self._load_marks())
-        """Pairs of a revision and a time by which it had taken effect, oldest first."""
+        """Samples of (revision, time), oldest first. Each revision had already been reached at its time."""
         self._oldest_to_keep = 0
         self._is_failing = False
 
     async def due(self, revision: int) -> int:
+        """Records the current ``revision``, and returns the oldest revision to keep, or 0 to keep all."""
         now_s, marks = trio.current_time(), self._marks
         if revision > (marks[-1][0] if marks else self._oldest_to_keep) and (
             not marks or now_s >= marks[-1][1] + self._kept_s / _CHECKS_PER_RETENTION
@@ -114,7 +117,7 @@ class AgePolicy:
 
 
 Policy = CountPolicy | AgePolicy
-"""A compaction policy. Call its method ``due`` with the current revision every ``look_s`` seconds. That
+"""A compaction policy. Call its method ``due`` with the current revision every ``look_s`` seconds. The method
 returns the oldest revision to keep, or 0 to keep all."""
 
 

@@ -65,7 +65,8 @@ async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
 
 
 async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, EtcdOutcome]:
-    """Runs a transaction that names a negative revision, which log entries cannot express."""
+    """Runs a transaction that contains a negative revision. Such a transaction needs special handling,
+    because log entries cannot store a negative revision."""
     is_local = is_serializable(request)
     oldest = (await space.state(is_local=is_local)).oldest
     transaction = transaction_of(request, oldest)
@@ -93,8 +94,9 @@ def _strip_to_checks(transaction: EtcdTransaction) -> EtcdTransaction:
 
 
 def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
-    """Yields, in order, the revision of each range in the branches of ``request`` that run. ``outcome`` is
-    the result of running only the transaction's comparisons (see :func:`_strip_to_checks`)."""
+    """Yields the revision that each range request in the transaction ``request`` reads, in order. Only the
+    branches that run are included. ``outcome`` is the result of running only the transaction's comparisons
+    (see :func:`_strip_to_checks`)."""
     nested_outcomes = iter(outcome.results)
     for operation in request.success if outcome.held else request.failure:
         if operation.HasField("request_txn"):

@@ -31,8 +31,8 @@ _LEASES_PER_CHECKPOINT: Final = 2000
 
 
 async def grant(space: KeySpace, request: Message, random: Random, election_ms: int = ELECTION_MS) -> Fields:
-    """Serves ``LeaseGrant``. The TTL is raised, if needed, to the shortest session timeout that is allowed
-    with the election timeout ``election_ms``."""
+    """Serves ``LeaseGrant``. A TTL that is too short is raised to the minimum session timeout. That minimum
+    depends on the election timeout ``election_ms``."""
     if request.TTL > TTL_S_MAX:
         raise refusal(Refusal.TTL_TOO_LARGE)
     ttl_s = max(TTL_S_MIN, -(-shortest_timeout_ms(election_ms) // 1000), request.TTL)

@@ -41,8 +41,8 @@ from quorate.shards.logs import log
 DEFAULT_TTL_S: Final = 60
 """The TTL of the lease that is granted for a caller whose request names no lease."""
 WITHDRAW_S: Final = 5.0
-"""The timeout for removing the keys of callers that gave up waiting. After it, their keys stay until their
-leases end."""
+"""The timeout for removing the keys of callers that gave up waiting. If the removal times out, the keys stay
+until their leases end."""
 KEYS_MAX: Final = 64
 KEY_BYTES_MAX: Final = 256 << 10
 """The limits on the number and total size of the keys that one command removes. ``KEYS_MAX`` also limits how
@@ -90,9 +90,9 @@ class Queues:
 
     async def _enqueue(self, name: bytes, lease: int, value: bytes | None) -> _QueueEntry:
         """Joins the queue by putting the caller's key. If the lease already has a key, that key keeps its
-        place in the queue, and also its value if ``value`` is None. The key is put again even then: an
-        earlier call, at any node, may have given up and be about to remove it, and the new mod revision makes
-        that removal fail."""
+        place in the queue. It also keeps its value if ``value`` is None. Even an existing key is put again,
+        to give it a new mod revision. An earlier call, at any node, may have given up and be about to remove
+        the key. The new mod revision makes that removal fail."""
         if not lease:
             granted = await leases.grant(
                 self._space, CLASSES["LeaseGrantRequest"](TTL=DEFAULT_TTL_S), self._random
@@ -148,15 +148,15 @@ class Queues:
             log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
 
     async def _wait_for_turn(self, name: bytes, place: _QueueEntry) -> int:
-        """Waits until the caller's key is the oldest under ``name``. Returns a revision at which it was the
-        oldest."""
+        """Waits until the caller's key is the oldest under ``name``. Returns a revision at which the key was
+        the oldest."""
         async with self._withdraw_on_failure(place):
             await self._lines.wait(self._space, name, place.created)
             result = await retry_read(partial(self._space.range, EtcdRange(place.key)))
         if [entry.mod_revision for entry in result.page.entries] == [place.put]:
             return result.revision
-        # A later call with the same lease may have put the key again. Put it once more, so that the later
-        # call cannot remove it by giving up.
+        # A later call with the same lease may have put the key again, and would remove the key if it gave up.
+        # Put the key once more, so that such a removal fails.
         put_again = EtcdPut(place.key, b"", place.lease, flags=EtcdFlag.KEEP_VALUE)
         revision, outcome = await self._space.transact(
             EtcdTransaction((_check_created_at(place.key, place.created),), (put_again,))

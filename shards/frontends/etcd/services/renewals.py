@@ -1,8 +1,8 @@
 """Implements etcd's ``LeaseKeepAlive``. It renews the leases of one caller in batches.
 
 One batch is in flight while the caller's streams fill the next one. So many renewals share a log entry, and
-each stream gets its answers in the order of its requests. The batches have a client of their own inside the
-node, so they do not wait behind the caller's other commands.
+each stream gets its answers in the order of its requests. The batches are sent through a separate in-process
+client, so they do not wait behind the caller's other commands.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
 
 BATCH_MAX: Final = 8 * RENEWED_MAX
-"""Streams stop reading requests when the next batch has this many renewals. Each blocked stream may then add
-one more."""
+"""The size limit of a batch of renewals. Streams stop reading requests while the next batch is full. A batch
+may exceed the limit by one renewal for each blocked stream."""
 UNSENT_BYTES_MAX: Final = 64 << 10
 """A stream stops reading requests while this many bytes of its responses are unsent, because its client reads
 too slowly."""
@@ -130,7 +130,7 @@ class Renewals:
 
 
 async def _renew(space: KeySpace, batch: _Batch) -> None:
-    """Renews the leases of a batch, or sets its failure."""
+    """Renews the leases of a batch. On an error, it sets ``batch.failure`` instead of raising."""
     leases = list({lease: None for stream, lease in batch.requests if lease and stream.is_open})
     with trio.move_on_after(REQUEST_TIMEOUT_S) as limit:
         async with trio.open_nursery() as nursery:

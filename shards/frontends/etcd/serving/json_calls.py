@@ -92,7 +92,7 @@ _STATUSES: Final = {
 }
 """Maps gRPC status codes to HTTP status codes. Any other gRPC code becomes 500."""
 _BATCH_BYTES: Final = 32 * 1024
-"""The bytes that a stream writes before it waits for its client to read them."""
+"""A stream writes this many bytes, and then waits for its client to read them."""
 
 
 class _JsonExchange:
@@ -141,8 +141,8 @@ class _JsonExchange:
         self._writer.unpark()
 
     async def write_all(self) -> None:
-        """Writes the queued messages as fast as the client reads them, until the exchange is closed and none
-        is left."""
+        """Writes the queued messages as fast as the client reads them. Returns once the exchange is closed
+        and the queue is empty."""
         request = self._request
         while self._unwritten or not self._is_over:
             if not self._unwritten:

@@ -1,5 +1,4 @@
-"""Gives the task that serves a JSON request one interface to it, whether it arrives over HTTP/1, HTTP/2 or a
-WebSocket."""
+"""A uniform interface for JSON requests, whether they arrive over HTTP/1, HTTP/2 or a WebSocket."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ class PlainRequest:
         self._reader: Final = JsonReader()
         self._has_ended = False
         self._refusal: Failure | None = None
-        """Set if the body is refused, because it is too large for an unauthenticated client."""
+        """The error for a body that is too large for an unauthenticated client; otherwise None."""
         self._data_waiters: Final = trio.lowlevel.ParkingLot()
         self._drain: Final = Drain()
         call.take, call.on_drained = self.take, self._drain.wake

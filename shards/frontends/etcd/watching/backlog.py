@@ -20,10 +20,11 @@ from quorate.shards.frontends.etcd.wire.messages import encode
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 
 BACKLOG_BYTES_MAX: Final = 32 << 20
-"""A backlog of this size accepts no further revision. The revision that is being sent does not count."""
+"""The size limit of a backlog. A backlog that has reached it accepts no further revision. The revision that
+is currently being sent does not count toward the limit."""
 ALL_BYTES_MAX: Final = 256 << 20
 BACKLOG_BYTES_MIN: Final = 1 << 20
-"""The smaller limit that applies to each backlog while all backlogs together hold ``ALL_BYTES_MAX`` or
+"""A lower size limit for each backlog. It applies while all backlogs together hold ``ALL_BYTES_MAX`` or
 more."""
 NOTICES_MAX: Final = 1000
 """While this many responses without events are queued, the stream stops reading its client's requests."""
@@ -44,15 +45,15 @@ class Backlog:
         self._steps: Final[deque[Callable[[], Awaitable[None]]]] = deque()
         """The queued send operations. The first one is running."""
         self._loads: Final[OrderedDict[SharedMemory, int]] = OrderedDict()
-        """For each set of events that is held in memory, the number of queued steps that need it. The first
-        set is being sent."""
+        """For each revision whose events are held in memory: the number of queued send operations that need
+        these events. The first revision is currently being sent."""
         self._bytes = 0
         self._notices = 0
         self._room_waiters: Final = trio.lowlevel.ParkingLot()
 
     @property
     def is_clear(self) -> bool:
-        """Whether an answer would be sent at once."""
+        """Whether a new response could be sent at once: nothing is queued, and the client is keeping up."""
         return not self._steps and self._exchange.unsent_bytes <= UNREAD_BYTES_MAX
 
     def enqueue(self, step: Callable[[], Awaitable[None]]) -> None:
@@ -69,7 +70,9 @@ class Backlog:
     async def _wait_writable(self, size: int) -> None:
         """Waits until an answer of this size may be sent."""
         await self._slices.spend(1 + size // STEP_BYTES)
-        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:  # Check last: other streams may use up the room.
+        # Check the unsent bytes only after yielding, because other streams may have used up the room
+        # meanwhile.
+        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
             await self._exchange.wait_drained()
 
     def close(self) -> None:

@@ -30,7 +30,7 @@ _FRAGMENT_FIELD: Final = b"\x38\x01"
 
 
 class Change(NamedTuple):
-    """A revision's change of one key."""
+    """The change that one revision made to one key."""
 
     entry: EtcdEntry
     """The entry after the change. For a removal, it has only the key and the revision that removed it."""
@@ -54,16 +54,17 @@ class Revision:
     def __init__(self) -> None:
         self.number = 0
         self.parts: Final[list[Change | EtcdRange]] = []
-        """The changes, in order. An ``EtcdRange`` stands for a whole range that was removed; reading that
-        range gives the removed entries."""
+        """The changes, in order. An ``EtcdRange`` item means that a whole range was removed. It is the range
+        query that returns the removed entries."""
         self.size = 0
         self._replaced: Final[dict[bytes, EtcdEntry | None]] = {}
         """For each key that this revision put, the entry that it replaced. Filled only if the revision has
         several steps."""
 
     def previous_version_of(self, entry: EtcdEntry) -> EtcdEntry | None:
-        """Returns ``entry`` as it was in the previous revision, or None if the key did not exist. etcd's
-        events report that version, even if an earlier step of this revision has put the key."""
+        """Returns ``entry`` as it was in the previous revision, or None if the key did not exist then. etcd's
+        events report that version as the previous value, even if an earlier step of this revision has also
+        put the key."""
         return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
 
     def add(self, event: StreamEvent) -> bool:

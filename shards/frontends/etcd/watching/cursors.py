@@ -31,8 +31,8 @@ class Subscriber:
         self.start: Final = start
         self.end: Final = end
         self.following = next_revision
-        """The earliest revision that the subscriber still needs. Its cursor may be further ahead if its keys
-        have not changed since."""
+        """The earliest revision that the subscriber still needs. If the subscriber's keys have not changed
+        for a while, its cursor may already be past this revision."""
         self.wants_previous: Final = wants_previous
         self.cursor: Cursor | None = None
 
@@ -57,8 +57,8 @@ class Cursor:
         self.delivered_revision = 0
         """The last revision that was delivered to all subscribers."""
         self.started_revision = 0
-        """The last revision whose delivery has begun. Only a subscriber that needs a later revision can be
-        added."""
+        """The last revision whose delivery has begun. A subscriber may join this cursor only if it needs
+        nothing but later revisions."""
 
     def add(self, subscriber: Subscriber) -> None:
         """Adds a subscriber to this cursor."""
@@ -66,7 +66,8 @@ class Cursor:
         subscriber.cursor = self
 
     def remove(self, subscriber: Subscriber) -> None:
-        """Removes a subscriber, and records in it the revision from which it must resume."""
+        """Removes a subscriber, and sets ``subscriber.following`` to the revision from which it must
+        resume."""
         self._spans.remove(self.subscribers.pop(subscriber), subscriber)
         subscriber.cursor = None
         subscriber.following = max(subscriber.following, self.delivered_revision + 1)
@@ -121,8 +122,8 @@ class Cursor:
         batches: dict[Span, Batch],
         load: SharedMemory,
     ) -> None:
-        """Adds a deletion to ``batches`` for each entry of the range ``removed``. Reads only the part of the
-        range, and the values, that the subscribers need."""
+        """Adds a deletion to ``batches`` for each entry of the range ``removed``. Reads only the keys that
+        the subscribers watch, and reads values only if a subscriber needs them."""
         number, put_entries = removed.revision + 1, earlier.remove(removed)
         affected = await self._find_affected(removed, number)
         if not affected:
@@ -151,8 +152,8 @@ class Cursor:
             )
 
     async def _find_affected(self, removed: EtcdRange, number: int) -> list[Subscriber]:
-        """Returns the subscribers that still need the revision ``number``, and whose keys overlap the range
-        that it removed."""
+        """Returns the subscribers that a range removal affects. They watch keys in the range ``removed``, and
+        still need the revision ``number`` that removed it."""
         start, end = removed.key, end_of(removed.key, removed.range_end)
         affected: list[Subscriber] = []
         for span in self._spans.all():

@@ -33,10 +33,11 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.faults import faults
 
 RECENT_BYTES_MAX: Final = 8 << 20
-"""The maximum size of the recent changes that stay in memory. They serve the many watches that reconnect at
-once after a node has restarted."""
+"""The maximum size of the recent changes that stay in memory. After another node has restarted, many watches
+reconnect here at once, and are served from these changes."""
 REPLAYS_MAX: Final = 3
-"""The maximum number of concurrent replays from memory. The same number may run from the history."""
+"""The maximum number of concurrent replays (catch-up readers) that read from memory. The same limit applies
+separately to replays that read from the stored history."""
 RETRY_S: Final = 0.2
 LEADER_TIMEOUT_S: Final = 1.0
 """If the leader has not answered for this many seconds, the feed checks whether there still is a leader."""
@@ -64,8 +65,8 @@ async def _log_and_pause(error: Exception) -> None:
 
 
 class _Replays:
-    """A pool of replays, which are cursors that catch subscribers up on past revisions. One pool reads from
-    memory, another from the history."""
+    """A pool of replays. A replay is a cursor that delivers past revisions to subscribers that are behind.
+    The feed has one pool that reads from memory, and another that reads from the stored history."""
 
     def __init__(self, slices: WorkBudget) -> None:
         self._slices: Final = slices
@@ -117,8 +118,8 @@ class Feed:
         self._is_running = False
         self._last_used_s = 0.0
         self._joining = 0
-        """The number of replays that are moving their subscribers to the live cursor. The live cursor pauses
-        until it is 0."""
+        """The number of replays that are currently moving their subscribers to the live cursor. The live
+        cursor pauses until this count is 0."""
         self._live_wakeup: Final = trio.lowlevel.ParkingLot()
         """The live cursor parks here while the feed is stopped, or while replays are joining it."""
         self._awaited: Final[dict[trio.Event, int]] = {}
@@ -127,8 +128,9 @@ class Feed:
     # --- For followers --------------------------------------------------------------------------------
 
     async def state(self, space: KeySpace) -> State:
-        """Returns the key space's current state, or this node's local state if there is no leader. Retries
-        until it gets either. Raises Failure if the caller, who uses ``space``, may not read."""
+        """Returns the key space's current state. If there is no leader, returns this node's local state
+        instead. Retries until one of these reads succeeds. Raises Failure if the caller may not read
+        ``space``."""
         timeouts = RetryDelays(LEADER_TIMEOUT_S, REQUEST_TIMEOUT_S)
         while True:
             with trio.move_on_after(timeouts.next_s()):
@@ -170,8 +172,8 @@ class Feed:
             subscriber.cursor.remove(subscriber)
 
     def is_current(self, subscriber: Subscriber) -> bool:
-        """Whether the subscriber has received everything up to :attr:`revision`, and needs every revision
-        after it."""
+        """Whether the subscriber is exactly up to date: it has received everything up to :attr:`revision`,
+        and does not start at a future revision."""
         return subscriber.cursor is self._live and subscriber.following <= self._live.delivered_revision + 1
 
     async def wait_for_revision(self, revision: int) -> None:
@@ -269,8 +271,8 @@ class Feed:
                     revision = Revision()
                     while not revision.add(await events.next()):
                         pass
-                    # A gap of one is normal, since a key space's first revision has no events. A larger gap
-                    # means that the key space was deleted.
+                    # Skipping one revision is normal, since a key space's first revision has no events. A
+                    # larger gap means that the key space was deleted.
                     if (
                         cursor.delivered_revision > FIRST_REVISION
                         and revision.number > cursor.delivered_revision + 2

@@ -1,4 +1,4 @@
-"""Divides the work for watches into slices, between which the node's other tasks run."""
+"""Splits the work for watches into short slices, so that the node's other tasks can run in between."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ STEP_BYTES: Final = 1024
 
 
 class WorkBudget:
-    """A work budget that many tasks share, and must yield to renew. So a thousand busy streams delay the node
-    no longer than one stream does."""
+    """A work budget that many tasks share. When the budget is used up, they must yield to the node's other
+    tasks before it is renewed. So a thousand busy streams delay the node no longer than one stream does."""
 
     def __init__(self) -> None:
         self._left = SLICE_STEPS

@@ -1,7 +1,8 @@
 """Gets the events of a key space for the feed: from this node's replica, or from another node.
 
-A node forwards calls, but no watches. So without a replica of the key space's group, it connects to a node
-that has one, as a client. There, only a TLS certificate can prove that it is a node.
+A node forwards calls, but no watches. So a node without a replica of the key space's group connects as a
+client to a node that has a replica. On that connection, it can prove that it is a node only with a TLS
+certificate.
 """
 
 from __future__ import annotations
@@ -58,9 +59,9 @@ class EventSource:
 
     @asynccontextmanager
     async def events(self, after: int) -> AsyncIterator[WatchPort]:
-        """Opens a watch for the events after the revision ``after``, which may be compacted as long as it is
-        still stored. Raises Failure and QuorateError. Each watch has its own client, since a lagging watch
-        delays its client's calls.
+        """Opens a watch for the events after the revision ``after``. That revision may be compacted, as long
+        as it is still stored. Raises Failure and QuorateError. Each watch has its own client, since a lagging
+        watch would delay all other calls on a shared client.
         """
         async with attach([self._address], self._dial, name="etcd watches") as client:
             client.driver.soon = self._soon
@@ -101,7 +102,7 @@ class EventSource:
         raise Failure(Status.UNAVAILABLE, NO_EVENTS)
 
     async def run(self) -> None:
-        """Periodically checks that this node can still get events, and otherwise cancels all
+        """Periodically checks that this node can still get events. If it cannot, cancels all
         :meth:`require_events` blocks. Runs until cancelled."""
         while True:
             await trio.sleep(CHECK_S)

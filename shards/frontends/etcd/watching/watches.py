@@ -28,7 +28,8 @@ PROGRESS_WAIT_S: Final = 1.0
 """The seconds that a progress request waits for the feed to reach the current revision."""
 _REQUEST_STEPS: Final = 5
 _NO_WATCH: Final = -1
-"""The watch id in a response that is for no watch, or for all watches of the stream."""
+"""The watch id for a response that belongs to no single watch, such as a refusal or a progress report for the
+whole stream."""
 _NO_PUT: Final = 0
 _NO_DELETE: Final = 1
 _DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -41,8 +42,8 @@ class _Watch(Subscriber):
     __slots__ = ("_allows_fragments", "_oldest", "_stream", "_wanted", "had_events", "key_bytes", "number")
 
     def __init__(self, stream: _Stream, watch_id: int, request: Message, start: int, oldest: int) -> None:
-        """``start`` is the first revision to send, and ``oldest`` is the revision to which the history was
-        compacted. As in etcd, the events of ``oldest`` have no previous entries."""
+        """``start`` is the first revision to send. ``oldest`` is the revision to which the history was
+        compacted. As in etcd, the events of the revision ``oldest`` carry no previous entries."""
         key = request.key or b"\x00"
         super().__init__(key, end_of(key, request.range_end), start, wants_previous=request.prev_kv)
         self._stream: Final = stream
@@ -165,8 +166,8 @@ class _Stream:
             return failure
 
     def _create(self, request: Message, state: State | Failure) -> None:
-        """Creates a watch. Unless it names a start revision, it starts after everything that was committed
-        when its request arrived."""
+        """Creates a watch. If the request has no start revision, the watch starts after all changes that were
+        committed when the request arrived."""
         if isinstance(state, Failure):
             self._refuse(0, state.text)
             return
@@ -229,9 +230,9 @@ class _Stream:
     # --- Progress -------------------------------------------------------------------------------------
 
     async def _report_progress(self, current_revision: int) -> None:
-        """Answers a progress request with the revision up to which all watches of the stream have had all
-        events. Clients trust that revision, so nothing is sent while any watch is behind; the client then
-        asks again."""
+        """Answers a progress request. The answer is the revision up to which all watches of the stream have
+        received their events. Clients rely on that revision, so nothing is sent while any watch is behind.
+        The client then asks again."""
         feed = self._feed
         await feed.slices.spend(len(self._watches) // 10)
         with trio.move_on_after(PROGRESS_WAIT_S):

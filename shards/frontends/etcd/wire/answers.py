@@ -1,7 +1,7 @@
 """Encodes the answers to etcd's requests about keys.
 
-An answer may have hundreds of megabytes, so it is sorted, encoded and joined in slices, between which the
-node does other work.
+An answer may have hundreds of megabytes. So it is sorted, encoded and joined in slices, and the node does
+other work between the slices.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ class ResponseEncoder:
         self._entries = self._bytes = 0
         """The entries and bytes processed since other tasks last got to run."""
         self._revision = self._final_revision = 0
-        """While a transaction is encoded: the revision that its next step sees, and the revision after all
-        its steps."""
+        """Two revisions that are used while a transaction's response is encoded. ``_revision`` is the
+        revision that the next step sees. ``_final_revision`` is the revision after the whole transaction."""
 
     async def _count_work(self, entries: int, size: int = 0) -> None:
         self._entries += entries
@@ -149,9 +149,9 @@ class ResponseEncoder:
         return parts
 
     async def _encode_step(self, operation: Message, result: Any) -> Parts:
-        """Encodes the ``ResponseOp`` for one step of a transaction. As in etcd, its header has only a
-        revision: that before the transaction until some step changes something, and the final revision from
-        then on."""
+        """Encodes the ``ResponseOp`` for one step of a transaction. As in etcd, the step's header has only a
+        revision. Steps before the first change report the revision before the transaction. All later steps
+        report the final revision."""
         if isinstance(result, EtcdOutcome):
             return _bytes_field(_BYTES_TAG_4, await self._encode_steps(b"", operation.request_txn, result))
         if has_changed(result):

@@ -73,8 +73,8 @@ class JsonReader:
             raise _invalid_argument("the request is no JSON: it ends within an object")
 
     def _scan_for_end(self, kind: str) -> bool:
-        """Scans further for the end of the current object, and counts its parts. Returns whether it has found
-        the end."""
+        """Continues scanning for the end of the current JSON object, and counts the object's fields and list
+        items. Returns whether the end was found."""
         unread, offset = self.unread, self._scanned
         if not offset:
             first = _NO_SPACE.search(unread, 0, SLICE_BYTES)

@@ -105,7 +105,8 @@ ProclaimResponse: header ResponseHeader 1
 HealthCheckRequest: service text 1
 HealthCheckResponse: status uint32 1
 """
-"""One message on each line: its fields with their types and numbers. An asterisk marks a list."""
+"""The schema of the etcd API. Each line defines one message, and lists its fields as "name type number". An
+asterisk marks a repeated field."""
 
 ENUMERATIONS: Final = {
     "SortOrder": ("NONE", "ASCEND", "DESCEND"),

@@ -71,7 +71,8 @@ def unserved_failure(what: str, command: str) -> Failure:
 
 
 def is_overload(error: BaseException) -> bool:
-    """Whether a call was refused only because of other calls, and can wait for its turn."""
+    """Whether a call was refused only because the cluster is busy with other calls. Such a call can be
+    retried after a wait."""
     return isinstance(error, Overloaded) and not isinstance(error, (DiskFull, QuotaExceeded))
 
 

@@ -127,8 +127,8 @@ def range_of(request: Message) -> EtcdRange:
 
 def read_of(request: Message, negative_replacement: int = 0) -> Any:
     """Converts a ``RangeRequest`` to a transaction step. Returns a ``SortedRange`` if sorting needs more data
-    than the response will contain, and otherwise an ``EtcdRange``. ``negative_replacement`` replaces a
-    revision below 0. Raises Failure."""
+    than the response will contain, and otherwise an ``EtcdRange``. If the request's revision is negative, the
+    step reads the revision ``negative_replacement`` instead. Raises Failure."""
     key_range = range_of(request)
     if request.revision < 0:
         key_range = key_range._replace(revision=negative_replacement)
@@ -158,8 +158,9 @@ def check_of(request: Message) -> EtcdCheck:
 
 
 def count_steps(request: Message, width_max: int, budget: int = LARGE_STEPS_MAX) -> int:
-    """Counts the comparisons and operations of a ``TxnRequest`` before they are converted. Returns ``budget``
-    minus their number. Raises Failure if that is negative, or if a list is longer than ``width_max``."""
+    """Counts the comparisons and operations of a ``TxnRequest`` before they are converted. Returns the
+    remaining budget, which is ``budget`` minus that count. Raises Failure if the count exceeds the budget, or
+    if a list is longer than ``width_max``."""
     sizes = (len(request.compare), len(request.success), len(request.failure))
     budget -= sum(sizes)
     if budget < 0 or max(sizes) > width_max:
@@ -191,16 +192,17 @@ def has_negative_revision(request: Message) -> bool:
 
 
 def is_compacted(revision: int, oldest: int) -> bool:
-    """Whether etcd refuses this negative revision as compacted when it is inside a transaction. etcd compares
-    it with the revision of the last compaction, which is -1 before the first. Outside a transaction, such a
-    range reads the current revision instead."""
+    """Whether etcd would refuse the negative ``revision`` as compacted, inside a transaction. etcd compares
+    ``revision`` with the revision of the last compaction, which is -1 if there has been no compaction.
+    Outside a transaction, a negative revision just reads the current revision."""
     return revision < (0 if oldest else -1)
 
 
 def transaction_of(request: Message, oldest: int = 0) -> EtcdTransaction:
     """Converts a ``TxnRequest`` to a transaction. ``oldest`` is the revision of the last compaction. A range
-    whose revision :func:`is_compacted` rejects gets the highest possible revision instead, so that the
-    cluster refuses the whole transaction if that step is to run. Raises Failure."""
+    may have a negative revision that etcd refuses (see :func:`is_compacted`). That revision is replaced by
+    the highest possible one, so that the cluster refuses the whole transaction if the step runs. Raises
+    Failure."""
     return EtcdTransaction(
         tuple(map(check_of, request.compare)),
         tuple([_step_of(one, oldest) for one in request.success]),

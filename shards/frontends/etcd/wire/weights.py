@@ -16,8 +16,8 @@ DEPTH_MAX: Final = 100
 UNBOUNDED: Final = 1 << 32
 """The entry count that stands for a response of unbounded size."""
 _FIXED_ENTRY_COUNTS: Final[dict[str, int]] = {"LeaseLeasesRequest": UNBOUNDED, "LeaderRequest": 1}
-"""The maximum number of entries in the response, for request types where it does not depend on the request's
-fields."""
+"""The maximum number of entries in the response, by request type. Only the types for which this number is
+fixed are listed."""
 _NESTED_FIELDS: Final[dict[str, dict[int, str]]] = {
     kind: {field.number: field.kind for field in fields if field.kind in FIELDS or field.is_list}
     for kind, fields in FIELDS.items()
