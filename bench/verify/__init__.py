@@ -4,6 +4,6 @@
   histories
 - ``world/``: ``quorate simulate``; ``streams/``: whole nodes on trio, over simulated sockets
 - ``processes/``, ``postgres/``: faults on real nodes, and on a real PostgreSQL
-- ``cancellations/``, ``holding/``: cancelled calls, and groups that come and go, on a running cluster
+- ``cancellations/``, ``holding/``: test cancelled calls and short-lived groups on a running cluster
 - ``etcd_api/``: compares the etcd API with etcd
 """

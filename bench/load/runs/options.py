@@ -1,4 +1,5 @@
-"""The load options that only some workloads and load generators support. The others reject them."""
+"""The load options that only some workloads and load generators support. A workload or generator rejects the
+options that it does not support."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
 NATIVE_OPTIONS: Final = (*DATA_OPTIONS, "leases", "watchers", "idle_watchers")
 """The options that etcd's load generator in Go supports."""
 OPTIONS: Final = (*NATIVE_OPTIONS, "processes")
-"""All of these optional settings, named as the fields of ``Shape`` are."""
+"""The names of all optional load settings. Each name is a field of ``Shape``."""
 DEFAULTS: Final = Shape(workload="", callers=1)
 PROCESSES_MAX: Final = 256
 WATCHERS_MAX: Final = 10_000

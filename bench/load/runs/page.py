@@ -1,4 +1,4 @@
-"""The report on runs that compare systems, as one HTML page."""
+"""Renders the report that compares systems as one HTML page."""
 
 from __future__ import annotations
 
@@ -116,8 +116,8 @@ def _render_system_name(merged: MergedRuns, subject: SubjectInfo) -> str:
 
 
 def _render_ratios(merged: MergedRuns) -> str:
-    """Renders the table of each other system's ratio to the base. Returns an empty string if there is nothing
-    to compare."""
+    """Renders the table that shows the ratio of each system to the base system. Returns an empty string if
+    there is nothing to compare."""
     if len(merged.subjects) < 2 or merged.subjects[0].name != merged.base:
         return ""
     rows = []

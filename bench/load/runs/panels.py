@@ -1,4 +1,5 @@
-"""The plots of a comparison: curves over time and over each sweep, and bars where nothing was swept."""
+"""The plots of a comparison. Metrics are drawn as curves over time, and as curves over each parameter that
+was varied (a *sweep*). A load that is part of no sweep is drawn as bars."""
 
 from __future__ import annotations
 
@@ -34,7 +35,8 @@ _FLEET: Final = Dimension("clients", "clients with one caller each", "{:,}".form
 
 
 class Sweep(NamedTuple):
-    """A series of loads that differ in only one dimension, or only in the number of single-caller clients."""
+    """A series of loads in which only one parameter varies. The parameter is a field of ``Shape``, or the
+    number of clients if each client has one caller."""
 
     over: Dimension
     shapes: Sequence[Shape]
@@ -77,8 +79,8 @@ def build_panels(merged: MergedRuns, workload: str) -> Iterator[Panel]:
 
 
 def _pick_heaviest(merged: MergedRuns, shapes: Sequence[Shape]) -> Shape | None:
-    """Picks the load to plot in detail. Prefers loads that the base system ran, then those that the most
-    systems ran, then the heaviest."""
+    """Picks the load to plot in detail. The first criterion is whether the base system ran the load, the
+    second is how many systems ran it, and the third is how heavy it is."""
 
     def weight(shape: Shape) -> tuple[float, ...]:
         systems = [name for name, load_shape in merged.by_load if load_shape == shape]
@@ -108,7 +110,7 @@ def _sweep_panels(merged: MergedRuns, sweep: Sweep) -> Iterator[Panel]:
 
 
 def _sweep_lines(merged: MergedRuns, sweep: Sweep, figure: Figure) -> list[Series]:
-    """A line for each system that was measured at more than one point."""
+    """Returns a plot line for each system that was measured at more than one point of the sweep."""
     lines = []
     for number, subject in enumerate(merged.subjects):
         points = []
@@ -127,8 +129,8 @@ def _sweep_lines(merged: MergedRuns, sweep: Sweep, figure: Figure) -> list[Serie
 
 
 def _load_panels(merged: MergedRuns, shape: Shape, load_label: str, is_unswept: bool) -> Iterator[Panel]:
-    """Yields the plots of one load's latency distribution and costs. With ``is_unswept``, no sweep shows this
-    load, so its other metrics are plotted too."""
+    """Yields the plots of one load's latency distribution and costs. ``is_unswept`` means that no sweep
+    includes this load. Its other metrics are then plotted here too."""
     results = [
         (number, medians)
         for number, subject in enumerate(merged.subjects)
@@ -157,7 +159,7 @@ def _bar_panel(
     for number, medians in results:
         spreads = [medians.figures[name] for name in names if name in medians.figures]
         if spreads:
-            # Only a single metric gets a range: the range of a sum of metrics is unknown.
+            # Only a bar with a single metric shows a range, because the range of a sum of metrics is unknown.
             ends = (spreads[0].low, spreads[0].high) if len(spreads) == 1 else (None, None)
             rows.append(Bar(medians.subject, number, [spread.median for spread in spreads], *ends))
     if rows:
@@ -231,8 +233,8 @@ def merge_latencies(measurements: Iterable[Measurement]) -> Any | None:
 
 
 def latency_by_nines(histogram: Any) -> list[tuple[float, float]]:
-    """The distribution as pairs: a percentile as its number of nines (1 is 90 %, 2 is 99 %), and
-    milliseconds."""
+    """Returns the latency distribution as pairs of a percentile and a latency in milliseconds. The percentile
+    is given as its number of nines: 1 is 90 %, and 2 is 99 %."""
     furthest = log10(max(histogram.get_total_count(), 10))
     positions = [furthest * step / STEPS for step in range(STEPS + 1)]
     values = histogram.get_percentile_to_value_dict([100 - 100 / 10**position for position in positions])
@@ -240,8 +242,8 @@ def latency_by_nines(histogram: Any) -> list[tuple[float, float]]:
 
 
 def distribution_panel(load_label: str, histograms: Iterable[tuple[int, Any | None]]) -> Iterator[Panel]:
-    """Yields a plot of latency distributions, unless there are none. Each histogram comes with the index of
-    its colour."""
+    """Yields one plot of the latency distributions, or nothing if there are no histograms. ``histograms``
+    holds pairs of a colour index and a histogram."""
     lines = [
         Series(number, [Point(position, y, y, y) for position, y in latency_by_nines(histogram) if y > 0])
         for number, histogram in histograms

@@ -16,7 +16,7 @@ START_S: Final = 5.0
 LOADER_S: Final = 1.0
 """The estimated time for a load generator to start and prepare its data."""
 CLIENT_S: Final = 0.02
-"""The estimated time for each further client to connect and register."""
+"""The estimated time for each additional client to connect and register."""
 EXTRA_S: Final = {"recovery": 6.0, "fanout": 5.0, "hold-kill": 20.0, "hold-restart": 40.0}
 """The estimated extra seconds that some workloads take."""
 
@@ -33,9 +33,9 @@ def build_shapes(
     clients: Sequence[int] | None = None,
     contenders: Sequence[int] | None = None,
 ) -> list[Shape]:
-    """Returns a load shape for each combination of the arguments, with ``recovery`` last. With ``clients``
-    and without ``callers``, each client has one caller. Raises ValueError for an impossible combination, or
-    KeyError for an unknown workload."""
+    """Returns a load shape for each combination of the arguments, with the ``recovery`` loads last. If
+    ``clients`` is given but ``callers`` is not, each client has one caller. Raises ValueError for an
+    impossible combination, or KeyError for an unknown workload."""
     unique_shapes: dict[Shape, None] = {}
     for name in workloads:
         workload = WORKLOADS[name]
@@ -63,7 +63,8 @@ def build_shapes(
                         clients=client_count,
                     )
                     unique_shapes[shape] = None
-    # A killed node has lost its caches and leads fewer groups, which would change later measurements.
+    # ``recovery`` runs last because it kills a node. That node loses its caches and leads fewer groups
+    # afterwards, which would distort later measurements.
     return sorted(unique_shapes, key=lambda shape: shape.workload == "recovery")
 
 
@@ -78,7 +79,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class ClusterPlan:
-    """Measurements on one new cluster."""
+    """The measurements to make on one new cluster."""
 
     server: Subject
     """The subject that starts the cluster."""
@@ -91,8 +92,8 @@ class ClusterPlan:
 class Plan:
     """The plan of one benchmark run.
 
-    Only one cluster runs at a time, since even an idle one takes CPU time. Servers take turns, forwards
-    and then backwards, so that a drift in the host's speed affects all of them alike.
+    Only one cluster runs at a time, since even an idle one takes CPU time. The systems take turns, and their
+    order is reversed in every second repeat. So a drift in the host's speed affects all systems alike.
     """
 
     subjects: Sequence[Subject] = ()
@@ -117,8 +118,8 @@ class Plan:
                     shared_steps = tuple(
                         step for step in steps if step.shape.workload not in HOLDING_WORKLOADS
                     )
-                    # Each lock-holder load gets a new cluster: memory left by earlier loads would hide its
-                    # memory use.
+                    # Each lock-holder load gets a new cluster. Otherwise it could reuse memory left over from
+                    # earlier loads, which would hide its own memory use.
                     isolated_steps = [(step,) for step in steps if step.shape.workload in HOLDING_WORKLOADS]
                     for cluster_steps in filter(None, (shared_steps, *isolated_steps)):
                         yield ClusterPlan(subjects[0], nodes, groups, cluster_steps)

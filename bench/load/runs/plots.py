@@ -83,7 +83,7 @@ class Axis(NamedTuple):
 
 
 class Bar(NamedTuple):
-    """A bar of one or more parts, end to end."""
+    """A bar that consists of one or more stacked parts."""
 
     label: str
     colour: int

@@ -12,12 +12,12 @@ from quorate.bench.harness.arguments import show
 PROGRESS_PREFIX: Final = "progress: "
 """The prefix of a progress line. The harness shows the rest of the line to the user."""
 SAMPLE_MAX: Final = 2000
-"""The most latencies that a progress line's percentiles are computed from. Sorting all latencies would delay
-the calls."""
+"""The maximum size of the latency sample for the percentiles in a progress line. Sorting all latencies would
+delay the calls."""
 
 
 class Tick(msgspec.Struct, frozen=True, kw_only=True):
-    """The calls that ended in one process since its previous tick."""
+    """A summary of the calls that one process has finished since its previous progress report."""
 
     end_s: float
     rate: float
@@ -27,7 +27,7 @@ class Tick(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def print_progress(ticks: Sequence[Tick]) -> None:
-    """Prints one line for the simultaneous ticks of all processes."""
+    """Prints one progress line that combines the current tick of every process."""
     parts = [f"{sum(tick.rate for tick in ticks):,.0f}/s"]
     if sample := sorted(latency for tick in ticks for latency in tick.sample):
         parts += [

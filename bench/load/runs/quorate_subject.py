@@ -1,7 +1,8 @@
-"""Quorate as one of the systems to measure: a cluster of ``quorate dev``, or a node in the load's process.
+"""Quorate as a system to measure. It runs as a ``quorate dev`` cluster, or as a node embedded in the load
+generator's process.
 
-The benchmark uses ``quorate dev`` because users have it too. It makes certificates for TLS, and restarts the
-node that the load ``recovery`` kills.
+The benchmark uses ``quorate dev`` because users have it too. That command also creates the TLS certificates,
+and restarts the node that the ``recovery`` workload kills.
 """
 
 from __future__ import annotations
@@ -124,12 +125,12 @@ class DevCluster(Child):
 
     @property
     def target(self) -> str:
-        """The URL with all nodes, and with the client's certificate if they need TLS."""
+        """The URL that lists all nodes. If the nodes need TLS, it also names the client's certificate."""
         return self._url
 
     def syncs(self) -> int:
-        """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError
-        if a node does not answer."""
+        """Returns the total number of log syncs on all nodes since they started. Raises RuntimeError if a
+        node does not answer."""
         return count_syncs(self._url)
 
     def _wait_until_ready(self) -> None:
@@ -154,13 +155,14 @@ class DevCluster(Child):
 
 
 async def _wait_for_preferred_leaders(url: str) -> bool:
-    """Waits until each data group's first replica leads it, and returns False if that takes too long. A node
-    that starts late takes over the leadership of its groups gradually, over several seconds, which would
-    disturb the first measurement."""
+    """Waits until each data group is led by its first replica. Returns False on a timeout. A node that starts
+    late takes several seconds to take over its groups, and these leader changes would disturb the first
+    measurement."""
     with trio.move_on_after(SETTLE_SECONDS):
         while True:
             leaders: set[tuple[int, int]] = set()
-            # A node knows only its own groups' leaders, and only a new connection is sure to get them.
+            # Ask every node, because a node knows only the leaders of its own groups. Use new connections,
+            # because only those are sure to get the current leaders.
             for address in parse_url(url).addresses:
                 async with connect_node(url, address) as client:
                     shard_map = await client.shard_map()
@@ -176,8 +178,8 @@ async def _wait_for_preferred_leaders(url: str) -> bool:
 
 
 def count_syncs(url: str) -> int:
-    """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError if
-    a node does not answer."""
+    """Returns the total number of log syncs on all nodes since they started. Raises RuntimeError if a node
+    does not answer."""
     try:
         return trio.run(_fetch_syncs, url)
     except (QuorateError, OSError, trio.TooSlowError) as error:
@@ -203,7 +205,7 @@ class _MetricsReader(threading.Thread):
         self._error: OSError | None = None
 
     def run(self) -> None:
-        """Reads until :meth:`stop`, or until it fails."""
+        """Scrapes the metrics until :meth:`stop` is called or a scrape fails."""
         while not self._is_stopping.wait(SCRAPE_SECONDS):
             try:
                 with urlopen(self._url, timeout=ANSWER_SECONDS) as answer:
@@ -242,7 +244,7 @@ class QuorateSubject:
     etcd: bool = False
     grpc: bool = False
     reads_metrics: bool = False
-    """Whether the first node's metrics are read all the time."""
+    """Whether the first node's metrics are scraped throughout the run."""
     lost_percent: int = 0
     """The percentage of the messages between replicas that the nodes drop."""
     load_flags: Sequence[str] = ()
@@ -252,12 +254,12 @@ class QuorateSubject:
 
     @property
     def server(self) -> str:
-        """The name under which subjects share a cluster. It is this subject's own name, so each variant gets
-        its own cluster."""
+        """The name of the cluster that this subject uses. Subjects with the same ``server`` share a cluster.
+        Each Quorate variant returns its own name, so it gets its own cluster."""
         return self.name
 
     def why_unavailable(self) -> str | None:
-        """Returns which package must be installed first, or None if the subject can run."""
+        """Returns a message that names the missing package, or None if the subject can run."""
         return None if find_spec(self.needs) else f"{self.needs} is missing: pip install {self.needs}"
 
     def version(self) -> str:
@@ -282,7 +284,7 @@ class QuorateSubject:
 
 @dataclass(frozen=True, slots=True)
 class Embedded:
-    """A node that runs in the process of the load, so that there are no servers."""
+    """Stands in for a cluster when the node runs inside the load generator. There are no server processes."""
 
     target: str
     pids: list[int] = field(default_factory=list)
@@ -296,7 +298,7 @@ class Embedded:
 
 
 class EmbeddedSubject(QuorateSubject):
-    """A node within the process of the load: ``quorate.embedded``."""
+    """Measures ``quorate.embedded``, a node that runs inside the load generator's process."""
 
     def start(self, directory: Path, nodes: int, groups: int) -> Embedded:
         """Creates the node's data directory. The node itself starts later, inside the load generator."""

@@ -1,7 +1,8 @@
 """The ratio between two systems or runs, with a confidence interval computed from their repeats.
 
 Noise on a shared host is multiplicative, so the calculations use logarithms, with Student's t. Systems that
-took turns are compared repeat by repeat, which cancels a drift in the host's speed. Others get Welch's test.
+took turns are compared repeat by repeat, which cancels a drift in the host's speed. Systems that did not take
+turns are compared with Welch's test.
 """
 
 from __future__ import annotations
@@ -55,8 +56,8 @@ _T_QUANTILES: Final = {
 
 
 class Ratio(NamedTuple):
-    """One side's metric divided by the other's, as a geometric mean. It is not inverted for metrics where
-    less is better."""
+    """The ratio of one side's metric to the other side's, as a geometric mean over the repeats. The ratio is
+    never inverted, even if a lower value of the metric is better."""
 
     times: float
     interval: tuple[float, float] | None = None
@@ -82,8 +83,9 @@ def paired_ratio(pairs: Sequence[tuple[float, float]]) -> Ratio | None:
 def unpaired_ratio(
     numerators: Sequence[float], denominators: Sequence[float], confidence: float
 ) -> Ratio | None:
-    """Returns the ratio of two sides whose repeats did not alternate, with Welch's interval, or None if a
-    value is not above 0. It cannot cancel a drift in the host's speed between the two sides."""
+    """Returns the ratio of two sides whose repeats did not alternate, with Welch's confidence interval.
+    Returns None if any value is 0 or less. Unlike a paired ratio, this one does not cancel out a drift in the
+    host's speed."""
     if min(*numerators, *denominators) <= 0:
         return None
     sides = [[math.log(value) for value in side] for side in (numerators, denominators)]
@@ -103,6 +105,6 @@ def _ratio_with_interval(centre: float, squared_error: float, degrees: int, conf
         for table_degrees, t in zip(_DEGREES, _T_QUANTILES[confidence], strict=True)
         if table_degrees <= degrees
     )
-    # The cap prevents an overflow; a wider margin would say nothing more.
+    # The cap prevents an overflow. An even wider interval would add no information.
     margin = min(t * math.sqrt(squared_error), 100)
     return Ratio(math.exp(centre), (math.exp(centre - margin), math.exp(centre + margin)))

@@ -40,15 +40,15 @@ from quorate.bench.load.runs.workloads import WORKLOADS, check_clients
 OPERATIONS_MAX: Final = 4_000_000
 """A measurement ends after this many calls, even if time is left."""
 REASONS_MAX: Final = 20
-"""The most distinct failure reasons to record. Further failures are counted by the error's class alone, since
-a message may differ for each key."""
+"""The maximum number of distinct failure reasons to record. Beyond this limit, a new reason is recorded only
+as the name of the error's class. The limit is needed because an error message may differ for each key."""
 INTERRUPTED_WARNING: Final = "the measurement was interrupted"
 """The warning in the result of a load that SIGINT ended early."""
 LATE_SECONDS: Final = 5.0
-"""Due calls that have still not begun this long after the end of the schedule are dropped."""
+"""A call that is due is dropped if it has still not begun this long after the end of the schedule."""
 CALLERS_MAX: Final = 10_000
 BATCH_KEYS: Final = 100
-"""The most keys in one request that prepares a load. etcd accepts at most 128."""
+"""The maximum number of keys in one request that writes a load's initial data. etcd accepts at most 128."""
 KEY_BYTES: Final = 64
 """An upper bound on the bytes that a key adds to a request, besides its value."""
 BEGUN_LINE: Final = "measuring"
@@ -166,8 +166,8 @@ class CallTally:
         self.reasons[reason if reason in self.reasons or len(self.reasons) < REASONS_MAX else name] += calls
 
     def tick(self, at_s: float) -> Tick:
-        """Ends the current interval of the time series, and returns its summary. Its histogram is built
-        later, so that no call waits for it."""
+        """Ends the current interval of the time series, and returns its summary. The interval's histogram is
+        built after the measurement, so that building it delays no call."""
         before = self._totals[-1]
         self._totals.append(_Totals(at_s, len(self.latencies), self.errors))
         calls = len(self.latencies) - before.operations
@@ -221,8 +221,8 @@ class CallTally:
 
 
 class Pace:
-    """The schedule of a load's calls: each is due immediately in a closed loop, and otherwise at a fixed
-    rate. Times are those of ``time.perf_counter``. Threads may share it."""
+    """The schedule of a load's calls. In a closed loop, each call is due immediately. Otherwise the calls are
+    due at a fixed rate. Times are ``time.perf_counter`` values. Threads may share an instance."""
 
     def __init__(self, rate: float | None, began: float, seconds: float) -> None:
         self._rate: Final = rate
@@ -233,13 +233,15 @@ class Pace:
         """An iterator of call numbers. A caller takes one before each call."""
         self._given_up: Final = count()
         self.given_up = 0
-        """Calls that were due but never begun, since all callers were busy."""
+        """The number of calls that were due but never begun, because all callers were busy."""
 
     def next(self, now: float) -> float | None:
-        """Takes the next call, and returns when it is due; None after the last one.
+        """Claims the next call of the schedule, and returns the time at which it is due. Returns None if
+        there are no more calls.
 
-        In a closed loop that is ``now``. At a fixed rate it can be in the future, and then the caller waits
-        for it. It can also be in the past; the call's latency still counts from the due time.
+        In a closed loop, the due time is ``now``. At a fixed rate, the due time may be in the future, and the
+        caller then waits until that time. If it is in the past, the call's latency still counts from the due
+        time.
         """
         number = next(self.call_numbers, None)
         if number is None:
@@ -262,11 +264,11 @@ class LoaderArguments:
     """The command line of a load generator."""
 
     target: str
-    """Where the servers are, in the system's own format."""
+    """The addresses of the servers, in the format of the measured system."""
     shape: Shape
     seconds: float
     warm_up: float
-    """Seconds of the same load before the measurement."""
+    """How many seconds the load runs before the measurement begins."""
     pids: tuple[int, ...] = ()
     """The servers' process ids, in the order of the nodes, for the workloads that kill a server."""
     health: tuple[str, ...] = ()
@@ -275,7 +277,7 @@ class LoaderArguments:
     prefix: str = ""
     """The prefix of every name that the load uses."""
     paces_preparation: bool = False
-    """Whether the rate also limits the calls before the warm-up."""
+    """Whether the rate limit also applies to the calls that write the initial data."""
     worker: int | None = None
     """The index of this worker process, or None if it is not one of several workers."""
 
@@ -286,7 +288,7 @@ class LoaderArguments:
 
     @property
     def own_clients(self) -> dict[int, range]:
-        """The numbers of this process's clients, each with the numbers of its callers."""
+        """Maps the number of each client in this process to the numbers of that client's callers."""
         shape = self.shape
         clients = max(shape.clients, shape.processes)
         client_numbers = range(self.worker or 0, clients, shape.processes)
@@ -294,8 +296,8 @@ class LoaderArguments:
 
     @property
     def own_callers(self) -> list[tuple[int, int]]:
-        """This process's callers in order, each as its number and the index of its client in
-        :attr:`own_clients`."""
+        """This process's callers, in order. Each item is a pair of the caller's number and the index of its
+        client in :attr:`own_clients`."""
         return sorted(
             (caller, client_index)
             for client_index, callers in enumerate(self.own_clients.values())
@@ -447,7 +449,8 @@ def peak_mb() -> float:
 
 
 def print_begun() -> None:
-    """Tells the harness that the measurement begins: it counts the servers' costs from here on."""
+    """Tells the harness that the measurement begins, so that the harness starts counting the servers'
+    costs."""
     show(BEGUN_LINE)
 
 

@@ -1,5 +1,5 @@
-"""The ``recovery`` workload: one caller writes while the leader is killed and restarted. It runs on trio and
-on asyncio."""
+"""The ``recovery`` workload: one caller writes while the leader is killed and restarted. The module works
+with both trio and asyncio."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RESTART_SECONDS: Final = 60.0
 SERVE_SECONDS: Final = 120.0
 """How long to wait for the restarted server to start serving."""
 CALM_SECONDS: Final = 1.0
-"""How long the writer runs before the kill, and at least how long after the server is back."""
+"""How long the writer runs before the kill. It also runs for at least this long after the server is back."""
 _POLL_SECONDS: Final = 0.01
 
 
@@ -35,7 +35,7 @@ class System:
     process ids."""
 
     put: Callable[[int], Awaitable[object]]
-    """Writes the key with this number."""
+    """Writes the key that has the given number."""
     leader: Callable[[], Awaitable[int]]
     """Returns the index of the server that leads the keys being written. Raises LoadFailed."""
     serves: Callable[[int], Awaitable[bool]]
@@ -86,8 +86,9 @@ class Writer:
 
 
 async def measure(system: System, arguments: LoaderArguments, begun: Callable[[], None]) -> Load:
-    """Kills the leader during the writes. Returns their result, with ``gap_s`` (the longest pause in writes)
-    and ``serving_s`` (the time to restart). Raises LoadFailed if the server does not come back."""
+    """Kills the leader while one caller writes. Returns the measurements of the writes, plus ``gap_s`` (the
+    longest pause in writes) and ``serving_s`` (the time to restart). Raises LoadFailed if the server does not
+    come back."""
     pids, keys, seconds = arguments.pids, arguments.shape.keys, arguments.seconds
     await Writer(system, keys).run_during(partial(anyio.sleep, arguments.warm_up))
     begun()
@@ -111,8 +112,9 @@ async def measure(system: System, arguments: LoaderArguments, begun: Callable[[]
 
 
 async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> float:
-    """Kills a server. Returns the seconds from the start of the process that replaces it until that serves.
-    Raises LoadFailed if it is not started, or does not serve, in time."""
+    """Kills a server, and waits for its replacement. Returns the seconds from the start of the new process
+    until it is serving. Raises LoadFailed if the new process does not start in time, or does not serve in
+    time."""
     command = command_line(pid)
     os.kill(pid, signal.SIGKILL)
     return await wait_for_successor(command, pid, serves)
@@ -121,8 +123,9 @@ async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> floa
 async def wait_for_successor(
     command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _POLL_SECONDS
 ) -> float:
-    """Waits for the process with the same ``command`` that replaces ``pid``. Returns the seconds from its
-    start until it serves. Raises LoadFailed if it is not started, or does not serve, in time."""
+    """Waits for a new process that replaces ``pid`` and has the command line ``command``. Returns the seconds
+    from the start of the new process until it is serving. Raises LoadFailed if it does not start in time, or
+    does not serve in time."""
     restarted_at = await _wait_for_restart(command, pid, poll_seconds)
     with anyio.move_on_after(SERVE_SECONDS):
         while True:

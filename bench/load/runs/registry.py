@@ -24,9 +24,9 @@ Other systems:
 - ``postgres``: PostgreSQL alone, with its default settings and no replica
 - ``floor``: a bare replication pipeline, see ``peers/pipeline.py``
 
-Callers of etcd's API and of ZooKeeper connect to the leader. Their Go and Java clients have 64 callers on a
-connection. With ``--clients`` above 1 there are that many connections, spread over the nodes. A lock holder
-of etcd connects to all nodes.
+Callers of etcd's API and of ZooKeeper connect to the leader. The Go and Java load generators put 64 callers
+on each connection. If ``--clients`` is above 1, it sets the number of connections, and they are spread over
+the nodes. A lock holder of etcd connects to all nodes.
 
 Both subjects on PostgreSQL count as one node. Their CPU time and written bytes include all of PostgreSQL's
 processes; their memory and syncs do not.

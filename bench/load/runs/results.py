@@ -25,13 +25,13 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     clients: int = 1
     """The callers are spread over this many clients, each with its own connections and session."""
     groups: int = 16
-    """Data groups, for systems that have them."""
+    """The number of data groups, for systems that have groups."""
     nodes: int = 3
     value_bytes: int = 128
     keys: int = 1000
     rate: float | None = None
-    """The scheduled calls per second, or None for a closed loop, in which each caller calls again as soon as
-    it is answered. At a fixed rate, latencies count from when the call was due."""
+    """The number of calls scheduled per second. At such a fixed rate, latencies count from when a call was
+    due. None means a closed loop, in which each caller makes its next call as soon as it is answered."""
     distribution: str = "uniform"
     """How callers choose among the keys: ``uniform`` or ``zipfian``."""
     read_share: float = 0.9
@@ -44,7 +44,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     leases: bool = False
     """Whether each client of etcd keeps a lease alive. Quorate's clients always keep their sessions alive."""
     watchers: int = 1000
-    """The connections that receive each event of ``fanout``."""
+    """The number of connections that receive each event in the ``fanout`` workload."""
     idle_watchers: int = 0
     """The number of additional clients, in another process, that watch a key which never changes."""
 
@@ -89,9 +89,9 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     p999_ms: float | None = None
     longest_ms: Duration
     late_p50_ms: Duration | None = None
-    """In a fixed-rate load, the median delay with which the load generator noticed that a call was due, as
-    when its process pauses or waits for a CPU. Latencies include this delay. This and ``late_p99_ms`` are
-    None if it is not measured."""
+    """The median time by which the load generator was late in noticing that a call was due. It applies only
+    to fixed-rate loads. Such delays arise when the generator's process pauses or waits for a CPU, and they
+    are included in the latencies. This field and ``late_p99_ms`` are None if the delay is not measured."""
     late_p99_ms: Duration | None = None
     cpu_seconds: float | None = None
     """CPU time of the process during the measurement."""
@@ -114,8 +114,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """The Unix time at which the measurement began."""
 
     def with_pause_warnings(self) -> Load:
-        """Returns a copy with a warning for p50 or p99 if the load generator's own delay makes up half of it
-        or more."""
+        """Returns a copy with a warning for each of p50 and p99 that is at least half due to the load
+        generator's own delay."""
         pause_warnings = [
             f"the load's own pauses explain half or more of {name}; give it more CPUs or --processes"
             for name, late, latency in (
@@ -157,7 +157,7 @@ class Measurement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SubjectInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """A system that was measured or is missing."""
+    """Describes a system that was measured, or that was skipped because it is not installed."""
 
     name: str
     title: str
@@ -178,8 +178,8 @@ class Failed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredRatio(msgspec.Struct, frozen=True, kw_only=True):
-    """A system's metric divided by that of the base system, for programs that read the file; see
-    ``ratios.py``."""
+    """The ratio of a system's metric to the base system's metric. It is stored for programs that read the
+    result file; see ``ratios.py``."""
 
     subject: str
     base: str
@@ -228,7 +228,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     measurements: list[Measurement]
     failed: list[Failed] = []
     max_p99_ms: float | None = None
-    """The p99 limit if the run searches for the highest rate that stays below it; otherwise None."""
+    """If the run searches for the highest sustainable rate, this is the p99 latency that a rate must stay
+    below. Otherwise it is None."""
     ratios: list[StoredRatio] = []
 
 
@@ -243,8 +244,9 @@ def save_json(path: Path, value: Any) -> None:
 
 
 def save_atomically(path: Path, data: bytes) -> None:
-    """Replaces a file atomically, so that it is never half written, and follows symbolic links. Writes in
-    place if the path is a device, or if its directory is not writable. Raises OSError with ``path``."""
+    """Replaces a file atomically, so that it is never half written. Symbolic links are followed. A device, or
+    a file in a read-only directory, is overwritten in place instead. Raises an OSError that names
+    ``path``."""
     target = path.resolve()
     try:
         if target.exists() and not (target.is_file() and os.access(target.parent, os.W_OK)):

@@ -76,7 +76,7 @@ class ServerEnded(StepFailed):
 
 
 class LoadInterrupted(KeyboardInterrupt):
-    """An interrupt, with the result of the load so far."""
+    """A KeyboardInterrupt that carries the partial result of the interrupted load."""
 
     def __init__(self, load: Load) -> None:
         super().__init__()
@@ -90,8 +90,8 @@ class Observer(Protocol):
         """Called with the load generator's process id when it starts, and again when its warm-up is over."""
 
     def end(self) -> None:
-        """Called whenever the measurement may have ended, so possibly several times. The last call is the one
-        that counts."""
+        """Called when the measurement may have ended. It can be called several times, and only the last call
+        counts."""
 
 
 class CostObserver:
@@ -114,11 +114,11 @@ class CostObserver:
 
 @dataclass(slots=True)
 class TimeLeft:
-    """Estimates the time left: the expected time, corrected by how long everything took so far."""
+    """Estimates the time left in a run. The planned time is scaled by how fast the run has been so far."""
 
     total_s: float
     expected_s: float = 0.0
-    """Expected time of the measurements that are done."""
+    """The planned duration of the measurements that have finished so far."""
     began: float = 0.0
 
     def left_s(self) -> float:
@@ -142,7 +142,7 @@ class Runner:
         self._listener: Final = listener
         self._time_left: Final = TimeLeft(plan.total_s)
         self._broken: Final[dict[tuple[str, int, int], str]] = {}
-        """Clusters that could not be started, with the reason."""
+        """The reason why a cluster could not be started, by server name, node count and group count."""
         self.run: Final = run
 
     def execute(self) -> None:
@@ -198,7 +198,7 @@ class Runner:
 
     def _measure(self, step: Step, cluster: Cluster) -> Measurement | Failed:
         self._listener.on_begin(describe_step(step), self._time_left.left_s())
-        # Some systems have one node whatever was asked for.
+        # Some systems always have one node, regardless of the requested number.
         nodes = 1 if isinstance(cluster, HasDatabase) else len(cluster.pids) or 1
         if isinstance(cluster, RunningCluster):
             nodes = cluster.nodes
@@ -336,7 +336,8 @@ def run_load(
             if process.returncode is None:
                 os.killpg(process.pid, signal.SIGKILL)
             child.end(signal.SIGKILL)
-        # Calls may succeed although a server crashed. If they failed, the crash is the better reason.
+        # Check the servers first. The calls may have succeeded even though a server crashed. And if they
+        # failed, a crash is the more useful reason to report.
         _check_servers_alive(servers)
         if code != 0:
             exit_message = f"the load exited with code {code}"
@@ -367,14 +368,16 @@ class _OutputParser:
                 self.progressed(line.removeprefix(PROGRESS_PREFIX))
             elif line:
                 self.last = line
-                # Some loads print no `measured`, so any line may be the end of the measurement.
+                # Some load generators do not print the line `measured`, so any line may mark the end of the
+                # measurement.
                 if not self.has_ended:
                     self.has_ended = line == ENDED_LINE
                     self.observer.end()
 
 
 def _read_lines(process: subprocess.Popen[bytes], limit_s: float, servers: Sequence[int]) -> Iterator[bytes]:
-    """The lines that a process prints, as they come. Raises StepFailed after ``limit_s``, or ServerEnded."""
+    """Yields the lines that a process prints, as they arrive. Raises StepFailed after ``limit_s`` seconds,
+    and ServerEnded if one of ``servers`` exits."""
     if process.stdout is None:
         return
     deadline, partial_line = time.monotonic() + limit_s, b""

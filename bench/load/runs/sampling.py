@@ -53,7 +53,8 @@ def read_usage_with_children(pid: int) -> ProcessUsage:
             if _children(pid) == children:
                 raise
             continue
-        if _children(pid) == children:  # Otherwise a child that has just ended may count twice.
+        # Retry if the children changed, because one that just exited may have been counted twice.
+        if _children(pid) == children:
             break
     exited_children_s = (int(fields[_CHILDREN_USER]) + int(fields[_CHILDREN_SYSTEM])) / _TICKS_PER_SECOND
     written = [one.written_bytes for one in child_usages if one.written_bytes is not None]
@@ -75,8 +76,9 @@ def _children(pid: int) -> set[int]:
 
 
 def _exact_cpu_seconds(pid: int) -> float:
-    """Returns a process's CPU time from its CPU clock, whose id is computed as ``clock_getcpuclockid`` does.
-    The ticks in ``stat`` are rounded down, and that error adds up over many processes. Raises OSError."""
+    """Returns a process's CPU time, read from its CPU clock. The clock's id is computed as in
+    ``clock_getcpuclockid``. The clock is more exact than ``/proc/PID/stat``, whose rounding errors add up
+    over many processes. Raises OSError."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
@@ -155,18 +157,18 @@ def _written_bytes(pid: int) -> int | None:
 
 
 class Meter:
-    """Measures the resources that some processes use from its creation on."""
+    """Measures the resources that some processes use after the meter is created."""
 
     def __init__(
         self, pids: Sequence[int], syncs: Callable[[], int] | None = None, parent: int | None = None
     ) -> None:
-        """``syncs`` returns the servers' number of disk syncs, if they count them. ``parent`` is the process
-        among ``pids`` whose children count too. Its memory and theirs are left out, since they share most of
-        it. Raises ProcessLookupError."""
+        """``syncs`` returns the servers' number of disk syncs, if they count them. ``parent`` names one of
+        ``pids`` whose child processes are measured too. The memory of that process and its children is not
+        reported, because most of it is shared. Raises ProcessLookupError."""
         self._parent: Final = parent
         self._count_syncs: Final = syncs
-        # Read the CPU time first: busy servers are slow to report their syncs, and the load is already
-        # running meanwhile.
+        # Read the CPU time before the sync counts. Busy servers are slow to report their syncs, and the load
+        # is already running.
         self._initial_usage: Final = {pid: self._read_usage(pid) for pid in pids}
         self._initial_syncs: Final = 0 if syncs is None else syncs()
 

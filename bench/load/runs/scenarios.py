@@ -1,4 +1,5 @@
-"""Loads on Quorate that are more than repeated calls: elections, many watchers, and a node that is killed."""
+"""Quorate workloads that do more than repeat one call: leader elections, fan-out to many watchers, and
+recovery from a killed node."""
 
 from __future__ import annotations
 
@@ -71,10 +72,10 @@ class HandOvers:
         self._tally: Final = CallTally()
         self._seconds: Final = seconds
         self._resigned_at: float | None = None
-        """When the last leader began to resign; None if there was no other candidate."""
+        """The time at which the previous leader began to resign. None if no handover is in progress."""
 
     async def run(self, elections: Sequence[Election]) -> CallTally:
-        """Has each client campaign repeatedly until the time is up, and returns the handover latencies."""
+        """Makes each client campaign repeatedly until the time is up, and returns the handover latencies."""
         tally, cpu, began = self._tally, time.process_time(), time.perf_counter()
         pace = Pace(None, began, self._seconds)
         async with trio.open_nursery() as nursery:
@@ -99,8 +100,8 @@ class HandOvers:
 
 
 async def run_fanout(arguments: LoaderArguments, begun: OnBegin) -> Load:
-    """Runs the ``fanout`` workload: callers write to a map that is watched by many connections, spread over
-    the nodes. Raises QuorateError, OSError or LoadFailed."""
+    """Runs the ``fanout`` workload: callers write to a map, and many connections watch it. The connections
+    are spread over the nodes. Raises QuorateError, OSError or LoadFailed."""
     addresses, board = parse_url(arguments.target).addresses, fanout.Board(arguments.shape.watchers)
     shape, name, dialer = arguments.shape, arguments.prefix + FANOUT, Dialer(arguments.target)
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
@@ -173,9 +174,9 @@ async def _watch(
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Opens a bare connection with one watch, and only counts its events: a real client would cost more than
-    the nodes that are measured. Runs until it is cancelled. Raises QuorateError or OSError if the connection
-    ends."""
+    """Opens a raw connection with one watch, and counts its events without decoding them. A real client would
+    use more CPU time than the nodes being measured. Runs until it is cancelled. Raises QuorateError or
+    OSError if the connection ends."""
     try:
         async with dialer.link(address) as link:
             protocol = Connection(Role.CLIENT)
@@ -195,7 +196,7 @@ async def _watch(
 
 
 async def _can_watch(dialer: Dialer, address: str, request: WatchRequest) -> bool:
-    """Whether a node accepts watches. A standby does not, nor does a node that is down."""
+    """Whether a node accepts watches. False for a standby, and for a node that is down."""
     accepts = False
     try:
         with trio.move_on_after(REACH_SECONDS):
@@ -224,7 +225,7 @@ def _count_events(payload: bytes) -> int:
 
 
 async def run_recovery(arguments: LoaderArguments, begun: OnBegin) -> Load:
-    """Kills the node that leads the group of a map, and writes to the map meanwhile. Raises LoadFailed or
+    """Writes to a map, and meanwhile kills the leader of the map's group. Raises LoadFailed or
     QuorateError."""
     addresses, pids = parse_url(arguments.target).addresses, arguments.pids
     if len(pids) != len(addresses):

@@ -1,4 +1,4 @@
-"""Describes loads in words: what varies among them, and what they share."""
+"""Describes load shapes in words, both the parameters that vary among them and those that they share."""
 
 from __future__ import annotations
 
@@ -87,8 +87,8 @@ def describe_shared(shapes: Iterable[Shape]) -> str:
 
 
 def describe_loads(shapes: Iterable[Shape]) -> dict[Shape, str]:
-    """Describes each shape by the dimensions in which the shapes of its workload differ. If they differ in
-    none, describes it by its callers and clients."""
+    """Returns a label for each shape. The label lists the dimensions that vary among the shapes of the same
+    workload. If nothing varies, it gives the numbers of callers and clients."""
     by_workload: dict[str, list[Shape]] = {}
     for shape in shapes:
         by_workload.setdefault(shape.workload, []).append(shape)

@@ -13,8 +13,8 @@ class Cluster(Protocol):
 
     @property
     def pids(self) -> list[int]:
-        """The servers' process ids, in the order of the nodes. Empty if the only node runs in the process of
-        the load."""
+        """The servers' process ids, in the order of the nodes. Empty for an embedded node, which runs inside
+        the load generator."""
 
     @property
     def target(self) -> str:
@@ -32,8 +32,8 @@ class CountsSyncs(Protocol):
     """A cluster whose servers count their syncs."""
 
     def syncs(self) -> int:
-        """Returns how often all servers together have synced their logs since they started. Raises
-        RuntimeError if a server does not answer."""
+        """Returns the total number of log syncs on all servers since they started. Raises RuntimeError if a
+        server does not answer."""
 
 
 @runtime_checkable
@@ -46,7 +46,8 @@ class HasDatabase(Protocol):
 
 
 class Subject(Protocol):
-    """A system with one load generator. A server with two load generators makes two subjects."""
+    """A benchmark subject: a server combined with one load generator. The same server with another load
+    generator is another subject."""
 
     @property
     def name(self) -> str:
@@ -91,9 +92,9 @@ class Subject(Protocol):
         """Returns the command line of the load generator.
 
         That process prepares its data, warms up, prints the line ``measuring``, measures, and prints a
-        :class:`~quorate.bench.load.runs.results.Load` as JSON in its last line. If it has clients to close
-        first, it prints the line ``measured`` before that. If it fails, it writes the reason to standard
-        error and exits with a code other than 0.
+        :class:`~quorate.bench.load.runs.results.Load` as JSON in its last line. If it closes clients after
+        the measurement, it prints the line ``measured`` before closing them. If it fails, it writes the
+        reason to standard error and exits with a code other than 0.
 
         With ``shape.idle_watchers`` the process makes no load, and only watches; see ``idle.py``.
         """

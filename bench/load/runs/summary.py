@@ -108,8 +108,8 @@ def explain_ratios(base: str) -> str:
 
 
 def describe_failures(failures: Failures) -> str:
-    """Describes failures in one line: the load, their number, the repeats in which they occurred, and their
-    reason."""
+    """Describes failures in one line. The line names the load, the number of failures, the repeats in which
+    they occurred, and the reason."""
     count = _format_count(failures.by_repeat.total(), failures.noun)
     repeats = _format_repeats(sorted(failures.by_repeat))
     return f"{_describe_load(failures.subject, failures.shape)}: {count} ({repeats}): {failures.reason}"

@@ -1,8 +1,8 @@
-"""A load in several processes. To the harness, they look like one load generator.
+"""Runs a load in several worker processes. To the harness, they look like one load generator.
 
-The parent repeats its own command line with ``--worker N``. Before the warm-up and before the measurement,
-each worker prints ``ready`` and waits for a byte on its standard input, so that all start together. A worker
-whose parent has died finds its pipes closed, and exits.
+The parent starts each worker with its own command line plus ``--worker N``. Before the warm-up and before the
+measurement, each worker prints ``ready`` and waits for a byte on its standard input, so that all start
+together. A worker whose parent has died finds its pipes closed, and exits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How throughput grows with the number of nodes, if each has the same share of a core."""
+"""Measures how throughput grows with the number of nodes when each node gets the same share of a CPU core."""
 
 from quorate.bench.harness.program import require_module
 

@@ -1,1 +1,2 @@
-"""The parts of a scenario such as ``growth`` or ``catchup``: its own nodes, their limits, and its report."""
+"""Building blocks for benchmark scenarios such as ``growth`` and ``catchup``: nodes, resource limits and
+reports."""

@@ -1,4 +1,5 @@
-"""A cluster to measure. The loads of ``quorate bench`` run on it, while its nodes are started and stopped."""
+"""A cluster for benchmark scenarios. A scenario can run ``quorate bench`` loads on it, and start and stop its
+nodes."""
 
 from __future__ import annotations
 
@@ -66,8 +67,8 @@ class Nodes(Cluster):
         return self.url()
 
     def syncs(self) -> int:
-        """Returns how often all nodes together have synced their logs since they started. Raises RuntimeError
-        if a node does not answer."""
+        """Returns the total number of log syncs on all nodes since they started. Raises RuntimeError if a
+        node does not answer."""
         return count_syncs(self.target)
 
     def last_words(self) -> str:
@@ -169,8 +170,8 @@ async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
 
 
 async def wait_for_catch_up(cluster: Nodes, max_lag: int = 0) -> int:
-    """Waits until the restarted node lags at most ``max_lag`` applied entries behind a node that kept
-    running. Returns how many snapshots it has installed."""
+    """Waits until the restarted node has caught up, and returns how many snapshots it has installed. It has
+    caught up when it is at most ``max_lag`` applied entries behind a node that kept running."""
     while True:
         reference_status, restarted_status = (
             await _fetch_status(cluster.url(REMAINING_NODES[0])),
@@ -189,8 +190,8 @@ async def _fetch_status(url: str) -> Mapping[str, Any]:
 
 
 async def compare_hashes(url: str) -> int:
-    """Compares the replicas of every group. Returns how many did not answer in time. Raises RuntimeError
-    if replicas differ."""
+    """Compares the state hashes of every group's replicas. Returns the number of replicas that did not answer
+    in time. Raises RuntimeError if the hashes differ."""
     async with connect(url) as client:
         status = await client.status(hashes=True)
     hashes: dict[int, set[str]] = {}

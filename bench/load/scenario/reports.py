@@ -1,5 +1,5 @@
-"""Reports of the scenarios, which measure only Quorate: sections with a table and plots, for a terminal and
-as an HTML page."""
+"""Reports for the scenarios that measure only Quorate. A report consists of sections, each with a table and
+plots. It can be printed on a terminal or written as an HTML page."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Section:
     """The first cell of each row is its title."""
     panels: Sequence[Panel] = ()
     legend: Sequence[tuple[int, str]] = ()
-    """Pairs of a colour index in the plots and its label."""
+    """The legend of the plots, as pairs of a colour index and a label."""
     notes: Sequence[str] = ()
 
 
@@ -70,8 +70,8 @@ def add_file_options(program: Program) -> None:
 
 
 def _parse_output_path(text: str) -> Path:
-    """Parses the path of an output file, and checks that it can be written, so that a bad path fails before
-    the measurement."""
+    """Parses the path of an output file, and checks that the file is writable. A bad path then fails before
+    the measurement rather than after it."""
     try:
         check_file_writable(Path(text))
     except OSError as error:
@@ -80,8 +80,8 @@ def _parse_output_path(text: str) -> Path:
 
 
 def describe_run(name: str, data: Path | None) -> dict[str, Any]:
-    """Returns the common header fields of the results of the program ``name``: start time, version, host and
-    command line."""
+    """Returns the header fields for a result file: start time, version, host and command line. ``name`` is
+    the name of the benchmark program."""
     return {
         "began": datetime.now(UTC).isoformat(timespec="seconds"),
         "product": describe_version(),

@@ -1,1 +1,2 @@
-"""The cluster under load: how loads connect to it, which names they use, and clusters that already run."""
+"""Helpers for the cluster under load: connection settings, the names that a load uses, and support for
+clusters that are already running."""

@@ -23,7 +23,7 @@ LOWEST_RATE: Final = 10.0
 USUAL_STEPS: Final = 9
 """The typical number of measurements in one search."""
 _PRECISION: Final = 1.05
-"""The search ends when the rate that missed is at most this many times the rate that passed."""
+"""The search ends when the lowest failing rate is at most this many times the highest passing rate."""
 _MIN_ANSWERED_SHARE: Final = 0.9
 """The share of the offered rate that must be answered for a rate to pass. p99 alone is not enough, since a
 short overload can stay below a generous limit."""
@@ -37,7 +37,7 @@ class RateSearch:
     loads: dict[float, Load] = field(default_factory=dict)
     """The result of each rate measured so far."""
     operations_each: int = 1
-    """The operations that one call makes: in ``fanout``, an event for each watcher."""
+    """The number of operations per call. In ``fanout``, one call produces an event for each watcher."""
 
     def _is_within_limit(self, rate: float) -> bool:
         load = self.loads[rate]
@@ -67,7 +67,8 @@ class RateSearch:
 
 
 def collect_searches(run: Run, limit_ms: float) -> dict[tuple[str, Shape], dict[int, RateSearch]]:
-    """The searches of a run: by system and shape without a rate, then by repeat."""
+    """Groups a run's measurements into rate searches. The outer key is the system and the shape with its rate
+    removed. The inner key is the repeat."""
     searches_by_load: dict[tuple[str, Shape], dict[int, RateSearch]] = {}
     for measurement in run.measurements:
         if measurement.shape.rate is not None and INTERRUPTED_WARNING not in measurement.load.warnings:

@@ -1,8 +1,8 @@
 """The settings of every connection that a load makes to Quorate.
 
-The target's URL has the addresses, the namespace and the TLS files. The token is in the environment, since
-other users of the host can read a command line. ``connect(target)`` uses all of these. This module does the
-same for connections to a single node.
+The target's URL has the addresses, the namespace and the TLS files. The auth token comes from the
+environment, since other users of the host can read a command line. ``connect(target)`` applies all these
+settings. This module applies them to connections that go to one particular node.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ async def check_reachable(target: str) -> None:
 
 
 def make_timeout_error(client: Client, seconds: int) -> Unavailable:
-    """The error for a timeout, with the reason for each address."""
+    """Returns the error to raise after a timeout. Its message says why each address failed."""
     reason = (
         format_failures(client.failures)
         if client.failures

@@ -1,8 +1,8 @@
 """The settings of every connection that a load makes to etcd.
 
 A target is either the addresses of a cluster that the harness started, or the URL of a running one:
-``http[s]://host:port[,host:port…][/prefix][?ca=…&cert=…&key=…]``. Only the latter gets the user and password
-from etcdctl's variables.
+``http[s]://host:port[,host:port…][/prefix][?ca=…&cert=…&key=…]``. If the target is a URL, the user and
+password are read from etcdctl's environment variables.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def _renewal_time(token: str) -> float:
 
 
 class _Login:
-    """Renews the auth token of one client before it expires, which aetcd does not do."""
+    """Renews the auth token of one client before the token expires. aetcd itself does not renew tokens."""
 
     def __init__(self, user: str, password: str | None) -> None:
         self._request = rpc.AuthenticateRequest(name=user, password=password)

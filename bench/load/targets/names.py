@@ -1,4 +1,4 @@
-"""Keeps the names of a load apart from the user's data, and from those of other loads.
+"""Keeps the primitive names that a load uses separate from the user's data and from other loads.
 
 On a cluster that the harness did not start, every name begins with the random prefix of its run. The load
 processes of one run share that prefix, so they work on the same keys.
@@ -21,8 +21,8 @@ def new_prefix() -> str:
 
 
 def caller_name(caller: int) -> str:
-    """Returns a name for a caller that is unique across all processes, for a lock or group member that it
-    must not share."""
+    """Returns a name for a caller that is unique across all processes. It is used for locks and group members
+    that each caller needs for itself."""
     return f"{_PROCESS_TOKEN}-{caller}"
 
 

@@ -1,7 +1,8 @@
-"""The calls that a load makes before its warm-up: it writes its keys, and each client makes its first calls.
+"""The preparation phase before a load's warm-up, in which the load writes its keys and each client makes its
+first calls.
 
-On a user's cluster these calls are limited by ``--rate``, where each key counts as a call. They also have a
-timeout, since a client would wait forever for a cluster that has died. This module runs on trio and on
+On a user's cluster, ``--rate`` limits these calls, and each key written counts as one call. The calls also
+have a timeout, since a client would wait forever for a cluster that has died. This module runs on trio and on
 asyncio.
 """
 
@@ -23,12 +24,12 @@ from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
 ANSWER_SECONDS: Final = 15.0
 """The timeout of one call. It allows for a failover."""
 BURST_BYTES: Final = 1 << 18
-"""This many bytes may be written at once whatever the rate, so that preparing the default number of keys
-needs no wait."""
+"""The burst allowance of the rate limit, in bytes. It is large enough to write the default number of keys
+without waiting."""
 TASKS_WAITING: Final = 10_000
-"""How many tasks are always waiting in the work queue of a work-queue load."""
+"""The number of tasks that the work-queue workloads keep waiting in their queue."""
 ENTRY_WORKLOADS: Final = ("write", "read", "read-sequential", "mixed", "sessions")
-"""Workloads that share the map of all entries."""
+"""The workloads that all use the same map of entries."""
 _WORKLOADS_WITH_KEYS: Final = (
     *ENTRY_WORKLOADS,
     "counter-map",
@@ -48,8 +49,8 @@ def prepared_keys(shape: Shape) -> int:
 
 
 def preparation_delay_s(shape: Shape, groups: int) -> float:
-    """Returns the most seconds that the shape's rate limit adds to the preparation. ``groups`` is the number
-    of groups with which each client registers."""
+    """Returns an upper bound on the seconds that the shape's rate limit adds to the preparation. ``groups``
+    is the number of groups with which each client registers."""
     if shape.rate is None:
         return 0.0
     first_calls = shape.clients * groups + shape.callers if shape.clients > 1 else 0
@@ -61,8 +62,8 @@ def _burst_calls(shape: Shape) -> int:
 
 
 class Preparation:
-    """Applies a rate limit and a timeout to the calls that one process makes before its warm-up. By default
-    it has neither, and prints nothing."""
+    """Applies a rate limit and a timeout to the calls that one process makes before its warm-up. By default,
+    there is no rate limit, no timeout and no progress output."""
 
     def __init__(
         self, rate: float = math.inf, burst: int = 0, timeout: float = math.inf, *, reports: bool = False
@@ -72,7 +73,7 @@ class Preparation:
         self._timeout: Final = timeout
         self._reports: Final = reports
         self._next_allowed_at = -math.inf
-        """The time at which the rate limit lets the most recently requested call begin."""
+        """The earliest time at which the most recently requested call may begin under the rate limit."""
 
     @classmethod
     def from_arguments(cls, arguments: LoaderArguments) -> Preparation:
@@ -82,8 +83,8 @@ class Preparation:
         # The first worker prepares alone, so it gets the whole rate. The other workers then prepare at the
         # same time, and share it.
         sharing_workers = shape.processes - 1 if arguments.worker else 1
-        # The harness's own servers need no timeout: it notices when they exit, and it may have throttled
-        # them.
+        # No timeout is needed for servers that the harness started. The harness notices when they exit, and
+        # they may be slow because it has throttled them.
         timeout = math.inf if arguments.pids else ANSWER_SECONDS
         return cls(rate / sharing_workers, _burst_calls(shape) // sharing_workers, timeout, reports=True)
 
@@ -118,8 +119,8 @@ class Preparation:
                 show(f"{PROGRESS_PREFIX}preparing: {start + len(batch):,} of {len(names):,} keys written")
 
     async def _throttle(self, calls: int) -> None:
-        """Waits until the rate limit allows ``calls`` more calls. It is a token bucket: even after a stall,
-        the rate is exceeded by at most the burst."""
+        """Waits until the rate limit allows ``calls`` more calls. The limit is a token bucket, so even after
+        a stall, the calls exceed the rate by at most the burst allowance."""
         now = anyio.current_time()
         self._next_allowed_at = (
             max(self._next_allowed_at, now - self._burst / self._rate) + calls / self._rate

@@ -1,4 +1,5 @@
-"""A cluster that the user runs, as a system to measure. The harness never starts or stops its servers."""
+"""Lets the benchmark measure a cluster that the user is already running. The harness never starts or stops
+its servers."""
 
 from __future__ import annotations
 
@@ -22,7 +23,7 @@ class RunningCluster:
     name: str
     title: str
     target: str
-    """The URL, which holds no secret."""
+    """The cluster's URL. It contains no secrets."""
     prefix: str
     """The prefix of every name that this run uses."""
     nodes: int
@@ -72,7 +73,7 @@ class RunningCluster:
         return arguments.command(HOLDING_MODULE if shape.workload in HOLDING_WORKLOADS else self.module)
 
     def preparation_s(self, shape: Shape) -> float:
-        """Returns the most seconds that the rate limit adds to the preparation of a load."""
+        """Returns an upper bound on the seconds that the rate limit adds to the preparation of a load."""
         return preparation_delay_s(shape, self.groups or 0) if self.paces_preparation else 0.0
 
     def last_words(self) -> str:

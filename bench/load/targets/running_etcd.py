@@ -20,12 +20,13 @@ from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import QuorateError, Unavailable
 
 _NEEDS_WATCHES: Final = frozenset({"fanout", "lock-contended", "idle_watchers"})
-"""The workloads and options that need watches, which the client does not support over TLS."""
+"""The workloads and options that need watches. They are unavailable over TLS, because the TLS client cannot
+watch."""
 
 
 async def inspect_cluster(url: str) -> RunningCluster:
-    """Describes the cluster, and writes nothing. Raises QuorateError if an address does not serve, or if the
-    user could not remove the run's keys."""
+    """Returns a description of the cluster, without writing any data. Raises QuorateError if an address is
+    not serving, or if the user lacks permission to delete the run's keys afterwards."""
     cluster = parse_target(url)
     prefix = f"/{cluster.namespace}/{new_prefix()}" if cluster.namespace else new_prefix()
     for number in range(len(cluster.addresses)):
@@ -71,8 +72,8 @@ async def remove_names(url: str, prefix: str) -> None:
 
 @asynccontextmanager
 async def _open_client(url: str, number: int) -> AsyncIterator[Any]:
-    """Opens a client for a ``with`` block that has a timeout. Converts its errors to QuorateError, with the
-    address in the message."""
+    """Opens a client for a ``with`` block, and puts a timeout on the block. Converts the client's errors to
+    QuorateError, with the server's address in the message."""
     server_label = f"etcd at {parse_target(url).addresses[number]}"
     try:
         async with asyncio.timeout(REACH_SECONDS), connect(url, number) as client:

@@ -1,4 +1,4 @@
-"""Checks a running Quorate cluster before a run, and removes the run's names afterwards."""
+"""Checks a running Quorate cluster before a run, and deletes the run's primitives afterwards."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from quorate.router.client.client import Client, connect
 from quorate.router.shardmap import ShardMap
 
 REMOVE_SECONDS: Final = 30
-"""The timeout of one deletion. It is long because deleting a group waits until the sessions of a killed load
-have expired."""
+"""The timeout of one deletion. It is long because a membership group can only be deleted after the sessions
+of a killed load have expired."""
 _CONCURRENT_DELETES: Final = 32
 _MEMBER_SECONDS: Final = 5
 """How long to wait for the cluster's other nodes to answer."""
 
 
 async def inspect_cluster(url: str) -> RunningCluster:
-    """Describes the cluster, and writes nothing. Raises QuorateError if it does not serve, or if the user
-    could not remove the run's names."""
+    """Returns a description of the cluster, without writing any data. Raises QuorateError if the cluster is
+    not serving, or if the user lacks permission to delete the run's primitives afterwards."""
     prefix = new_prefix()
     async with connect(url) as client:
         with trio.move_on_after(REACH_SECONDS) as scope:
@@ -61,9 +61,9 @@ async def inspect_cluster(url: str) -> RunningCluster:
 
 
 async def _add_members_to_url(url: str, shard_map: ShardMap) -> str:
-    """Adds the other nodes to a URL, so that later loads and the clean-up survive the loss of its node. It
-    adds only nodes that answer with this cluster's id: behind a tunnel, their addresses may lead
-    elsewhere."""
+    """Returns the URL with the cluster's other nodes added, so that later loads and the clean-up survive the
+    loss of a node. A node is added only if it answers with this cluster's id. Behind a tunnel, its address
+    may lead to a different cluster."""
     addresses = list(parse_url(url).addresses)
 
     async def add(address: str) -> None:
@@ -98,7 +98,8 @@ async def remove_names(url: str, prefix: str) -> None:
 
     async with connect(url) as client:
         with scope:
-            # The last requests of a killed load may create a name after the first listing.
+            # List repeatedly, because the last requests of a killed load may create a primitive after the
+            # first listing.
             while listings := [listing async for listing in client.primitives(prefix)]:
                 try:
                     async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""How fast Celery is on Quorate, on Redis, and on RabbitMQ with a quorum queue.
+"""Measures how fast Celery runs on Quorate, on Redis, and on RabbitMQ with a quorum queue.
 
 One thread publishes tiny tasks, and one worker with two processes runs them. The brokers take turns in each
 round, and the table has the medians. The program starts and ends all servers itself, on loopback. It needs

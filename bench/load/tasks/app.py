@@ -1,5 +1,5 @@
-"""The Celery application that is measured. Run as a program with a broker's URL and a file for the timings,
-it starts the worker."""
+"""The Celery application that is measured. Running this module as a program starts the worker. Its arguments
+are the broker's URL and a file for the timings."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from celery import Celery
 TRANSPORT: Final = "quorate.celery:Transport"
 CONCURRENCY: Final = 2
 TIMES_RECORD: Final = struct.Struct("dd")
-"""The record that a task appends: when it was sent and when it ran, by the monotonic clock."""
+"""The record that each task appends to the timings file. It holds the monotonic times at which the task was
+sent and at which it ran."""
 
 
 def make_app(url: str, times: Path) -> Any:
-    """Returns an application with the task ``note``. Tasks have no result, and are acknowledged after they
-    ran. RabbitMQ gets a quorum queue and confirms each publish, so that it gives the same guarantees as
-    Quorate."""
+    """Returns a Celery application with one task, named ``note``, which records its own timing. Tasks have no
+    result, and are acknowledged after they have run. RabbitMQ uses a quorum queue and confirms each publish,
+    so that it gives the same guarantees as Quorate."""
     app = Celery("bench", broker=url, set_as_current=False, fixups=[])
     app.conf.update(task_acks_late=True, task_ignore_result=True, broker_connection_timeout=60)
     if url.startswith("quorate://"):

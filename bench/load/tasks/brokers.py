@@ -40,8 +40,8 @@ def quorate(directory: Path) -> Iterator[str]:
     try:
         cluster.start(*cluster.names)
         cluster.wait_until_ready(*cluster.names)
-        # Close the Quorate client that this process shares before the nodes stop. Left open, it would report
-        # that they are gone.
+        # This process shares one Quorate client among its connections. Close that client before the nodes
+        # stop, or it would report that they are gone.
         with Connection(cluster.url(), transport=TRANSPORT, connect_timeout=60).connection.cluster:
             yield cluster.url()
     finally:
@@ -50,8 +50,8 @@ def quorate(directory: Path) -> Iterator[str]:
 
 @contextmanager
 def rabbitmq(directory: Path) -> Iterator[str]:
-    """Runs a RabbitMQ cluster of three nodes, and yields the first node's URL. Clients use that node, so it
-    leads the queue."""
+    """Runs a RabbitMQ cluster of three nodes, and yields the first node's URL. Clients connect to that node,
+    so it becomes the queue's leader."""
     server, control, epmd = (
         _require_program(name, "rabbitmq-server") for name in ("rabbitmq-server", "rabbitmqctl", "epmd")
     )
@@ -61,7 +61,7 @@ def rabbitmq(directory: Path) -> Iterator[str]:
         f"cluster_formation.classic_config.nodes.{number} = {name}" for number, name in enumerate(names, 1)
     ]
     members.append("cluster_formation.peer_discovery_backend = classic_config")
-    # Written in advance, or else nodes that start together would each write their own cookie.
+    # Write the cookie in advance. Otherwise nodes that start together would each write their own.
     cookie = directory / ".erlang.cookie"
     cookie.touch(0o600)
     cookie.write_text(secrets.token_hex())

@@ -15,7 +15,7 @@ from quorate.bench.harness.servers import Servers
 from quorate.bench.load.tasks.app import TIMES_RECORD, make_app
 
 WARM_UP_TASKS: Final = 50
-"""How many initial tasks of a new publisher or worker are not measured."""
+"""The number of tasks at the start of a new publisher or worker that are left out of the measurement."""
 SINGLE_TASKS: Final = 100
 """The number of tasks that are sent one at a time."""
 WAIT_SECONDS: Final = 300.0
@@ -25,14 +25,14 @@ class Round(NamedTuple):
     """The results of a round."""
 
     publish: float
-    """Tasks a second that one thread publishes while no worker runs."""
+    """The tasks per second that one thread publishes while no worker is running."""
     run: float
-    """Tasks a second that the worker runs from a full queue."""
+    """The tasks per second that the worker runs when the queue is already full."""
     whole: float
     """Tasks per second end to end, from the first publish to the last run, while publisher and worker run
     concurrently."""
     latency_ms: float
-    """The median time from the start of a publish to the run, for a worker that is idle."""
+    """The median time from starting to publish a task until an idle worker runs it."""
 
 
 def measure(url: str, tasks: int, directory: Path) -> Round:

@@ -1,1 +1,1 @@
-"""Calls that are cancelled at random moments, and programs that are interrupted, on a running cluster."""
+"""Tests on a running cluster that cancel calls and interrupt programs at random moments."""

@@ -1,7 +1,8 @@
-"""The calls that the test cancels: every call that waits for something, or holds something for its session.
+"""The calls that the test cancels. They are all the calls that can wait, or that acquire something for their
+session.
 
 A :class:`Target` has the calls of one primitive. It keeps the primitive busy with another client, so that the
-calls wait, and knows what the primitive looks like when no call has left a trace.
+calls have to wait. At the end, it checks that no call has left a trace in the primitive.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ from quorate.router.client.openers import Openers
 MAX_HOLD_SECONDS: Final = 0.01
 """The longest time for which the other client holds something."""
 EXPECT_BLOCKED_SECONDS: Final = 0.1
-"""How long a final check waits to confirm that a call blocks, when nothing should be able to answer it."""
+"""How long a final check waits to confirm that a call blocks as expected."""
 TASKS: Final = 3
-"""Tasks in the work queue, for which the callers contend."""
+"""The number of tasks in the work queue. The callers contend for them."""
 PERMITS: Final = 3
 
 Call = Callable[[], Coroutine[Any, Any, Any]]
@@ -71,8 +72,8 @@ class Target:
         return ()
 
     async def is_clean(self) -> bool:
-        """Whether the cancelled calls have left no trace. Raises HistoryViolation for a trace that waiting
-        cannot remove."""
+        """Whether the cancelled calls have left no trace. Returns False if a trace may still disappear, and
+        raises HistoryViolation if it is permanent."""
         return True
 
 
@@ -158,7 +159,7 @@ def _open_locks(client: Openers, *names: str) -> Locks:
 
 
 class QueueTarget(Target):
-    """A queue, which must keep all elements that were not delivered, in the order of their offers."""
+    """A queue. It must keep every undelivered element, in the order in which they were offered."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -187,13 +188,13 @@ class QueueTarget(Target):
     async def is_clean(self) -> bool:
         expected = [element for element in self._offered if element not in self._delivered]
         actual = [element async for element in self._queue]
-        if self.stage.loses:  # Elements on the way to a client that loses its session are lost.
+        if self.stage.loses:  # If the client loses its session, the elements in flight to it are lost.
             expected = [element for element in expected if element in actual]
         if actual != expected:
             if len(actual) == len(expected):
                 raise HistoryViolation(f"the queue has {actual} instead of {expected}")
             return False
-        # No call waits any more, so a new element stays.
+        # No call should be waiting any more, so a new element must stay in the queue.
         await self._queue.offer(-1)
         if [element async for element in self._queue] != [*expected, -1]:
             raise HistoryViolation("a cancelled call took an element")
@@ -354,7 +355,7 @@ class GroupMessageTarget(Target):
 
 
 class BarrierTarget(Target):
-    """Two barriers: one is used in rounds with ``enter``, and the other is passed with ``wait``."""
+    """Two barriers. Callers use the first with ``enter``, and the second with ``wait``."""
 
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
@@ -394,8 +395,8 @@ class BarrierTarget(Target):
 
 
 async def _pass_barrier(barrier: Barrier) -> None:
-    """Waits at a barrier, and resets it if it is broken. It breaks when a client loses its session while
-    waiting."""
+    """Waits at a barrier, and resets it if it is broken. The barrier breaks when a client loses its session
+    while waiting."""
     try:
         await barrier.wait()
     except BrokenBarrier:
@@ -492,7 +493,7 @@ class LogConsumerTarget(Target):
 
     async def _append(self) -> None:
         while True:
-            # Append only when the consumer has caught up, or else no call would wait.
+            # Append only when the consumer has caught up. Otherwise its calls would never have to wait.
             if self._next_index >= self._end_index:
                 with anyio.CancelScope(shield=True):
                     self._end_index = await self._log.append(None) + 1

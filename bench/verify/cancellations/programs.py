@@ -1,7 +1,8 @@
-"""Programs whose calls are interrupted at random moments: with threads, on trio and on asyncio.
+"""Test programs whose calls are interrupted at random moments. There is one program each for threads, trio
+and asyncio.
 
-A result is stored in the statement that makes the call. Python raises a signal's exception only between
-function calls, so a program gets either the result or the exception.
+Each program stores a call's result in the same statement that makes the call. Python raises a signal's
+exception only between function calls, so a program gets either the result or the exception.
 """
 
 from __future__ import annotations
@@ -32,8 +33,9 @@ from quorate.router.client.client import connect
 
 SHORTEST_SECONDS: Final = 0.002
 LONGEST_SECONDS: Final = 1.0
-"""The maximum delay before a call is interrupted varies between ``SHORTEST_SECONDS`` and this value. It grows
-until a third of the calls complete, so that calls are interrupted at all stages on slow hosts, too."""
+"""The upper bound for the maximum delay before a call is interrupted. The maximum delay starts at
+``SHORTEST_SECONDS``, and grows until a third of the calls complete. This way, calls are interrupted at every
+stage even on a slow host."""
 GROWTH: Final = 1.1
 INTERRUPTIONS_PER_PROGRAM: Final = 200
 """After this many interruptions, a new program continues with new primitives."""
@@ -46,8 +48,8 @@ class TimeLimit(Exception):
 
 
 def _make_signal_profiler(step: int, files: str) -> Callable[[FrameType, str, object], None]:
-    """Returns a profile function that raises ``SIGALRM`` when the main thread enters a function, after
-    skipping ``step`` such entries. Only functions in files with ``files`` in their path count."""
+    """Returns a profile function that raises ``SIGALRM`` when the main thread enters a function. It skips the
+    first ``step`` function entries. It counts only functions whose file path contains ``files``."""
     entries_to_skip = iter(range(step))
 
     def on_profile_event(frame: FrameType, event: str, _: object) -> None:
@@ -62,13 +64,14 @@ def _make_signal_profiler(step: int, files: str) -> Callable[[FrameType, str, ob
 
 
 class Program:
-    """The base class of the test programs, whose calls are interrupted. There is one for threads, trio and
-    asyncio."""
+    """The base class of the test programs whose calls are interrupted. It has one subclass each for threads,
+    trio and asyncio."""
 
     FILES = "/blocking/"
-    """A part of the path of the source files whose functions hand a call's result to the program."""
+    """A path fragment that selects source files. The functions in those files pass a call's result back to
+    the program."""
     STEPS = 16
-    """Roughly how many functions in ``FILES`` one call enters."""
+    """The approximate number of functions in ``FILES`` that run during one call."""
 
     def __init__(self, supply: Supply, url: str, interruptions: int, seed: int) -> None:
         self.supply: Final = supply
@@ -80,7 +83,8 @@ class Program:
         self.numbers: Final = count()
         self._max_delay = SHORTEST_SECONDS
         self._profiler: Callable[[FrameType, str, object], None] | None = None
-        """Kept alive here: Python 3.11 still calls a profiler that a finalizer has just removed."""
+        """Keeps the profile function alive, because Python 3.11 may still call it just after a finalizer has
+        removed it."""
 
     def is_over(self) -> bool:
         return self.supply.interrupted.total() >= self.interruptions
@@ -99,7 +103,8 @@ class Program:
             sys.setprofile(self._profiler)
 
     def calls(self, client: Any, member: Any) -> dict[str, Callable[[], Any]]:
-        """The calls of a client and a member of the group, by kind."""
+        """Returns the calls that take something, by kind. They use ``client`` and the group member
+        ``member``."""
         name = self.supply.name
         elements, tasks = client.queue(name + " elements"), client.work_queue(name + " tasks")
         lock, pool = client.lock(name + " lock"), client.semaphore(name + " permits")
@@ -107,8 +112,8 @@ class Program:
         return dict(zip(KINDS, calls, strict=True))
 
     def record_result(self, number: int) -> Any:
-        """Records the result of call ``number`` if it is a queue element, and adapts the interruption delay.
-        Returns any other result, which the caller must release."""
+        """Handles the outcome of call ``number``, and adapts the interruption delay. If the result is a queue
+        element, records it and returns None. Any other result is returned, and the caller must release it."""
         if number in self.results:
             self._max_delay = max(self._max_delay / GROWTH**2, SHORTEST_SECONDS)
         else:
@@ -124,8 +129,8 @@ class Program:
 
 
 class ThreadsProgram(Program):
-    """A blocking program that is interrupted by signals whose handlers raise in the main thread, by cancelled
-    futures, and by another thread that closes its client."""
+    """A blocking program. It is interrupted in three ways: a signal handler raises an exception in the main
+    thread, a future is cancelled, or another thread closes the client."""
 
     is_armed = False
     """Whether the signal handler should raise an exception now."""
@@ -197,7 +202,8 @@ class ThreadsProgram(Program):
 
 
 class AsyncProgram(Program):
-    """An async program whose main task is interrupted, and whose client is closed while other tasks wait."""
+    """An async program. The test interrupts its main task, and closes its client while other tasks are
+    waiting."""
 
     async def main(self) -> None:
         while not self.is_over():
@@ -235,7 +241,8 @@ class AsyncProgram(Program):
             await result.release()
 
     async def call_or_interrupt(self, number: int, call: Callable[[], Awaitable[Any]]) -> bool:
-        """Stores the result of a call, or interrupts it. Returns whether it was interrupted."""
+        """Makes a call, which may be interrupted, and stores its result. Returns whether the call was
+        interrupted."""
         raise NotImplementedError
 
 
@@ -303,9 +310,9 @@ PROGRAMS: Final[dict[str, type[ThreadsProgram | TrioProgram | AsyncioProgram]]] 
 
 
 def interrupt_randomly(url: str, interruptions: int, seed: int, style: str) -> tuple[Counter[str], int]:
-    """Runs programs in the main thread until they have been interrupted ``interruptions`` times, and checks
-    that nothing they took is lost. Returns the interruptions by kind, and the number of elements taken.
-    Raises HistoryViolation or QuorateError."""
+    """Runs programs in the main thread until they have been interrupted ``interruptions`` times in total.
+    Checks that no item was lost. Returns the interruption counts by kind, and the number of queue elements
+    taken. Raises HistoryViolation or QuorateError."""
     interrupted: Counter[str] = Counter()
     taken = 0
     while interrupted.total() < interruptions:

@@ -1,11 +1,13 @@
-"""Interrupts calls that take something, at random moments, and accounts for everything that was taken.
+"""Supports the test that interrupts calls at random moments while they take an item, such as a queue element
+or a lock. It checks that no item is lost.
 
-Python can raise between any two steps of a program: a signal's handler in the main thread, or Ctrl-C. Futures
-are cancelled and clients closed as a result arrives. Meanwhile slots move and leaders change. At the end each
-element is with the program or in its queue, each message was answered, each task is completed or as if never
-taken, and all locks and permits are free.
+A signal handler or Ctrl-C can raise an exception in the main thread between any two steps of a program. The
+test also cancels futures and closes clients just as a result arrives. Meanwhile slots move and leaders
+change. At the end, each element must be either with the program or in its queue, and each message must have
+been answered. Each task must be either completed or back in its queue with no attempt counted. All locks and
+permits must be free.
 
-:class:`Supply` provides the things that the programs in ``programs.py`` take.
+:class:`Supply` provides the items that the programs in ``programs.py`` take.
 """
 
 from __future__ import annotations
@@ -24,10 +26,11 @@ from quorate.router.blocking.client import connect
 from quorate.router.blocking.handles_generated import Client
 
 KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
-"""The kinds of things that programs take."""
+"""The kinds of calls with which the programs take an item."""
 PERMITS: Final = 2
 MAX_STOCK: Final = 3
-"""The most elements, tasks or messages that are available at once. It is small, so that calls often wait."""
+"""The maximum number of elements, tasks or messages that are available at once. It is small, so that calls
+often have to wait."""
 PAUSE_SECONDS: Final = 0.004
 """The longest pause between two rounds of refilling."""
 MOVE_SECONDS: Final = 0.3

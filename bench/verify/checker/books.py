@@ -1,8 +1,9 @@
 """Checks the calls of the workload ``bank`` for violations.
 
 An account is one int that starts at 0. Its low bits count its changes, and the high bits are its balance. So
-each result names a version. Each transfer has a unique amount, and stores a receipt. If its caller got
-no answer, the receipt shows whether it took effect, and the difference between two versions shows when.
+each result reveals which version of the account it saw. Each transfer has a unique amount, and stores a
+receipt. If the caller got no answer, the receipt shows whether the transfer took effect. The change in
+balance between two versions shows when it did.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Final
 from quorate.bench.verify.checker.serial import Access, find_serial_violation
 
 VERSIONS: Final = 1 << 20
-"""An account's value is its balance times this, plus its version."""
+"""The factor that packs a balance and a version into one int: ``value = balance * VERSIONS + version``."""
 
 
 @dataclass(slots=True)
@@ -50,14 +51,14 @@ class Books:
     values: Mapping[str, int]
     """The stored value of every account."""
     receipts: Mapping[int, Mapping[str, int]]
-    """The changes of each transfer, by its amount."""
+    """Maps the unique amount of each transfer to the changes that it made, by account."""
     claims: Sequence[str] = ()
-    """The name of the prize in each stored claim. A caller claims a prize only if it sees no other claim, so
-    a duplicate means write skew."""
+    """The name of the prize in each stored claim. A caller claims a prize only if it sees no earlier claim
+    for it. So two claims for one prize mean write skew."""
 
     def find_imbalances(self) -> Iterator[str]:
-        """Yields a message for each account whose balance differs from the sum of its receipts. If there is
-        no such account, all balances add up to 0."""
+        """Yields a message for each account whose balance differs from the sum of its receipts. If every
+        account matches its receipts, the balances add up to 0."""
         for account, value in self.values.items():
             expected_balance = sum(changes.get(account, 0) for changes in self.receipts.values())
             if value // VERSIONS != expected_balance:

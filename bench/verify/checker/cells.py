@@ -1,8 +1,9 @@
 """Models of a register and of one entry of a map.
 
-A cell is (value, revision, minimum revision). The value is canonical JSON text, or ``ABSENT``. The minimum is
-the highest revision known so far; every later change has a higher one, even if that revision is unknown. An
-unknown revision is stored as the set of revisions that it cannot be; a later result may reveal it.
+A cell is (value, revision, minimum revision). The value is canonical JSON text, or ``ABSENT``. The minimum
+revision is the highest revision seen so far, and every later change must exceed it. If the cell's revision is
+unknown, the cell stores the set of revisions that have been ruled out instead. A later result may reveal the
+real revision.
 """
 
 from __future__ import annotations
@@ -136,8 +137,8 @@ def _require_present(cell: Cell) -> Cells:
 
 
 def _require_revision(position: int, absent_is: int | None) -> Step:
-    """Returns a step that accepts a cell only if it can have the revision ``position``, and then records that
-    revision. An empty cell counts as having the revision ``absent_is``."""
+    """Returns a step that accepts a cell only if its revision can be ``position``. The step then records that
+    revision in the cell. An empty cell counts as having the revision ``absent_is``."""
 
     def step(cell: Cell) -> Cells:
         value, cell_revision, floor = cell
@@ -195,8 +196,8 @@ def _conditional_effect(
     wants: frozenset[Any] | None,
     otherwise: Step | None = None,
 ) -> Effect:
-    """Returns the effect of a conditional change whose result says whether it was made. ``otherwise`` is the
-    step if it was not made; the default is the negated ``condition``."""
+    """Returns the effect of a conditional change. The call's result says whether the change was made. If it
+    was not made, the effect uses the step ``otherwise``, which defaults to the negation of ``condition``."""
     if not call.is_unknown and not bool_result(call):
         return Effect(otherwise or _negate(condition), changes=False)
 

@@ -45,7 +45,8 @@ class Judgement:
     blocked: Call | None = None
     """For a violation, the call that cannot be placed anywhere in a legal order."""
     order: list[Call] = field(default_factory=list)
-    """The linearization that was found. For a violation, the longest legal order of some of the calls."""
+    """The linearization that was found. For a violation, this is the longest legal order that covers only
+    some of the calls."""
     states: list[str] = field(default_factory=list)
     """For a violation, a readable description of the object's state after each call in ``order``."""
     window: list[Call] = field(default_factory=list)
@@ -85,9 +86,9 @@ def check(
     memory_mb: float = DEFAULT_MEMORY_MB,
     progress: Callable[[int, int], object] = lambda done, of: None,
 ) -> Verdict:
-    """Judges a history. ``seconds`` limits all searches together, ``memory_mb`` each of them. ``progress`` is
-    called after each part with the number of calls judged so far and the total. Raises HistoryFormatError if
-    a result does not fit its operation."""
+    """Judges a history. ``seconds`` is the time limit for all searches together, and ``memory_mb`` is the
+    memory limit for each search. ``progress`` is called after each part, with the number of calls judged so
+    far and the total. Raises HistoryFormatError if a result does not fit its operation."""
     try:
         return _check(history, seconds, memory_mb, progress)
     except BadResult as error:
@@ -181,8 +182,8 @@ def _describe_position(order: list[Call]) -> str:
 
 
 def _select_window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
-    """Selects the calls to show around a violation: the last changes in ``order``, the calls that overlap
-    ``blocked``, and the calls that wrote or returned the same value as its result."""
+    """Selects the calls to show around a violation. They are the last changes in ``order``, the calls that
+    overlap ``blocked``, and the calls that wrote or returned the value that ``blocked`` returned."""
     end = blocked.end_line or part.calls[-1].line
     changes = [call for call in order if not OPERATIONS[call.kind][call.op].is_query]
     selected: dict[int, Call] = {blocked.line: blocked}

@@ -1,4 +1,4 @@
-"""Events of watches, and the changes that can have caused them."""
+"""Watch events, and the changes that may have caused them."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from quorate.bench.verify.checker.kinds import OPERATIONS
 from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, require_int
 
 CONTENT_EVENTS: Final = ("put", "removed")
-"""Kinds of events that a call on one key causes."""
+"""The kinds of events that a call on a single key can cause."""
 REMOVAL_EVENTS: Final = ("removed", "expired")
-"""Kinds of events by which a key disappears."""
+"""The kinds of events that report the removal of a key."""
 PROGRESS: Final = "progress"
-"""The event that only says up to which revision the watch is complete."""
+"""The kind of event that reports no change. It only gives the revision up to which the watch has delivered
+all events."""
 LISTED: Final = "listed"
 """The kind of event for an entry that already existed when the watch began."""
 EVENTS: Final = (*CONTENT_EVENTS, "expired", "cleared", "deleted", LISTED, PROGRESS)
 UNKNOWN_VALUE: Final = "?"
-"""A placeholder for the value of a change that wrote an unknown value. It matches any value."""
+"""A placeholder for a written value that is unknown. It matches any value."""
 
 
 class Event(NamedTuple):
@@ -43,7 +44,7 @@ class Event(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A change that a call makes if it takes effect."""
+    """The change that a call makes to one key, if the call takes effect."""
 
     call: Call
     key: str
@@ -56,7 +57,7 @@ class Change(NamedTuple):
 
 
 def event_of(call: Call) -> Event:
-    """The event that a call of ``next`` returned. Raises BadResult."""
+    """Extracts the event from the result of a watch's ``next`` call. Raises BadResult."""
     returned = call.result
     if not isinstance(returned, dict) or not isinstance(returned.get("kind"), str):
         raise BadResult(call, "its result is to be an event: an object with kind, key, value and revision")

@@ -34,15 +34,15 @@ class Kind:
     operations: Mapping[str, Shape]
     """The signature of each operation, by the name of the handle's method."""
     model: Callable[[list[Call]], Model]
-    """Builds the model that checks a whole object, from all calls on that object."""
+    """Builds the model that checks a whole object. Its argument is the list of all calls on that object."""
     key_model: Callable[[], Model] | None = None
-    """Builds the model that checks a single key. If a history has no ``whole`` operation, each key is checked
-    separately, which is much faster."""
+    """Builds the model that checks a single key. If a history uses none of the operations in ``whole``, each
+    key is checked separately, which is much faster."""
     key: Callable[[Call], Any] = first_argument
-    """Returns the key that a call affects, for ``key_model``. It returns None if the call may affect any key
-    or none, so that the call need not be placed in any key's order."""
+    """A function that returns the key that a call affects. It is used with ``key_model``. It returns None if
+    the call may affect any key, or no key. Such a call need not be placed in any key's order."""
     whole: frozenset[str] = frozenset()
-    """Operations on all keys at once."""
+    """The operations that act on all keys at once."""
     revisions: frozenset[str] = frozenset()
     """The modifying operations whose result is the revision of their change."""
     grants: frozenset[str] = frozenset()
@@ -52,11 +52,13 @@ class Kind:
     plain: frozenset[str] = frozenset()
     """The operations that only ``plain_model`` supports."""
     plain_model: Model | None = None
-    """The model that checks an object instead of ``model`` if any call on it is in ``plain``."""
+    """The alternative to ``model``. It checks an object if the object's history uses any operation in
+    ``plain``."""
 
     def place(self, call: Call) -> int | None:
-        """Returns a number that orders a successful change: its revision, or the fencing token of a grant.
-        Both grow in the order of the changes. Returns None if the call has no such number."""
+        """Returns the number that gives a successful change its position among all changes. This is the
+        change's revision, or for a grant its fencing token. Both increase with every change. Returns None if
+        the call has no such number."""
         if call.outcome != "ok" or self.operations[call.op].is_query:
             return None
         if self.grants:

@@ -1,8 +1,8 @@
 """Checks that each watch event of a partition can be matched to a distinct call that caused it.
 
-Events happened in the order of their revisions: each between the beginning and the end of its call, and
-before any watch delivered it. If several calls wrote the same value, any of them may have caused the event.
-A conflict is reported only if no choice of calls works.
+Events happened in the order of their revisions. Each event happened during the call that caused it, and
+before any watch delivered it. If several calls wrote the same value, any of them may have caused the event. A
+conflict is reported only if no choice of calls works.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NEVER: Final = 1 << 62
 
 
 class Conflict(NamedTuple):
-    """Events that cannot all have happened, and the reason."""
+    """A set of events that cannot all have happened, with an explanation."""
 
     reason: str
     calls: list[Call]
@@ -33,8 +33,8 @@ class _Bound(NamedTuple):
     event: Event
     """The event from which the bound was derived."""
     call: Call | None
-    """The call from which the bound was derived. None if it comes from several calls together, or from the
-    event's delivery."""
+    """The call from which the bound was derived. None if the bound comes from several calls together, or from
+    the event's delivery."""
 
 
 def find_conflict(
@@ -45,9 +45,9 @@ def find_conflict(
 ) -> Conflict | None:
     """Returns a conflict among the events of one partition, or None if there is none.
 
-    ``events`` has each event once, in the order of revisions. ``first_delivery`` maps the line of an event's
-    call to the line of the event's first delivery. ``placed``: changes with known revisions. ``unplaced``:
-    the other changes, by key.
+    ``events`` has each event once, in the order of revisions. ``first_delivery`` gives the history line at
+    which each event was first delivered; its key is ``event.call.line``. ``placed`` holds the changes whose
+    revision is known. ``unplaced`` holds the other changes, by key.
     """
     equal_events: dict[tuple[str, str], list[Event]] = {}
     for event in events:
@@ -91,9 +91,10 @@ def _end_line(call: Call) -> int:
 def _bound_equal_events(
     same_events: Sequence[Event], calls: Sequence[Call], begins: dict[int, _Bound], ends: dict[int, _Bound]
 ) -> None:
-    """Adds time bounds for events with the same key and value to ``begins`` and ``ends``. The n-th event
-    cannot have happened before the n-th earliest of ``calls`` began. Likewise, the n-th last event cannot
-    have happened after the n-th latest call ended."""
+    """Computes time bounds for events that have the same key and value, and adds them to ``begins`` and
+    ``ends``. ``calls`` are the calls that may have caused these events. At least n of the calls must have
+    begun before the n-th event. Likewise, at least n of the calls must end after the n-th event from the
+    end."""
     for event, call in zip(same_events, sorted(calls, key=lambda call: call.line), strict=False):
         begins[event.call.line] = _Bound(call.line, event, call if len(calls) == 1 else None)
     for event, call in zip(reversed(same_events), sorted(calls, key=_end_line, reverse=True), strict=False):
@@ -131,8 +132,9 @@ def _find_unmatched_event(
     lows: Mapping[int, _Bound],
     highs: Mapping[int, _Bound],
 ) -> Event | None:
-    """Matches events to calls, and returns the first event for which no call is left, or None. It uses
-    Glover's greedy rule: of the calls that can have caused the next event, take the one that ends first."""
+    """Matches each event to a different call. Returns the first event for which no call is left, or None if
+    all are matched. It uses Glover's greedy rule: among the calls that may have caused the next event, take
+    the call that ends first."""
     waiting = sorted(calls, key=lambda call: call.line, reverse=True)
     candidates: list[tuple[int, int]] = []
     for event in same_events:

@@ -1,4 +1,5 @@
-"""The models of a barrier: whether it is broken, and how its parties wait for each other.
+"""Two models of a barrier. One tracks whether the barrier is broken, and the other how its parties wait for
+each other.
 
 Operations: ``abort()``, ``reset()``, ``broken()``.
 
@@ -20,7 +21,8 @@ from quorate.bench.verify.checker.staged import StagedModel, token_of
 
 
 class BarrierModel(Model):
-    """The state is whether a call has broken the barrier. A lost party may also break it at any time."""
+    """A model whose state is whether a call has broken the barrier. The barrier may also break at any time
+    without a call, because a party can lose its session."""
 
     initial: State = False
 
@@ -32,8 +34,8 @@ class BarrierModel(Model):
 
 
 class PartiesModel(StagedModel):
-    """A barrier for two parties. A ``wait`` call is identified by its line in the history, and a party that
-    enters and leaves by its token."""
+    """A barrier for two parties. A ``wait`` call is identified by its line in the history. A party that uses
+    ``enter`` and ``leave`` is identified by its token."""
 
     EMPTY: ClassVar = {"broken": False, "waits": None, "coming": [], "present": [], "leaving": []}
     WAITS = ("wait", "enter", "leave")

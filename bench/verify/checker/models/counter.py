@@ -24,7 +24,7 @@ from quorate.bench.verify.checker.moves import (
 
 
 class CounterModel(Model):
-    """A state is (number, last known revision)."""
+    """The model of a counter. A state is (number, last known revision)."""
 
     initial: State = (0, 0)
 

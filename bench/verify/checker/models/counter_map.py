@@ -55,7 +55,7 @@ class NumberModel(Model):
 
 
 class WholeCounterMapModel(Model):
-    """A state is (keys with their numbers, last known revision)."""
+    """The model of a whole counter map. A state is (set of key-number pairs, last known revision)."""
 
     initial: State = (frozenset(), 0)
 
@@ -153,8 +153,8 @@ def _read_condition(call: Call) -> Callable[[Number], bool] | None:
 
 
 def _make_change(call: Call) -> Callable[[Number], Number | None]:
-    """Returns a function that maps a key's number to its number after the call. The function returns None if
-    the call's result is impossible for that number."""
+    """Returns a function that takes a key's number before the call, and returns the number after the call.
+    The function returns None if the call could not have had its recorded result with that number."""
     returned = (
         None if call.is_unknown or call.op in ("set", "compare_and_set") else require_int(call, call.result)
     )

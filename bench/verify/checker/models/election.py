@@ -1,14 +1,15 @@
-"""An election: a lock whose holder leads, and whose tokens are terms.
+"""The model of an election. An election is modelled as a lock: the holder is the leader, and the fencing
+token is the term.
 
 Operations: ``campaign([data])`` → term, ``resign(term)``, ``leader()`` → null or an object with ``term``,
 ``check(term)``, ``expire(term)``.
 
 The following operations select the staged model: ``leadership()``; ``anoint(c)``, ``promote(c)``,
-``demote(c)`` and ``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)``, a block of code run
-during the term → true, or null if the leader was deposed. That model also supports ``campaign(data)`` → term,
-or null if it was evicted, ``resign`` and ``expire``. Candidates must have different data. A block need not
-notice that its leader was deposed. With ``anoint``, ``demote`` or ``evict``, the times promised by
-``remaining()`` are not checked.
+``demote(c)`` and ``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)`` → true, or null if
+the leader was deposed. ``attend`` stands for a block of code that runs during the term. That model also
+supports ``campaign(data)`` → term, or null if it was evicted, ``resign`` and ``expire``. Candidates must have
+different data. An ``attend`` block need not notice that its leader was deposed. With ``anoint``, ``demote``
+or ``evict``, the times promised by ``remaining()`` are not checked.
 """
 
 from __future__ import annotations

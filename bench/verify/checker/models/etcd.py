@@ -1,4 +1,5 @@
-"""The models of an etcd key space: of one entry, and of the whole space with all its revisions.
+"""Two models of an etcd key space: one for a single entry, and one for the whole space with all its
+revisions.
 
 Long histories contain only calls on single keys. Short histories, workloads and tests use :class:`Space`.
 
@@ -8,8 +9,8 @@ Operations: ``get(k)``, ``put(k, v)`` → revision, ``put_if_absent(k, v)``, ``r
 The following operations select the plain model: ``grant(ttl, lease)``, ``renew(lease)``, ``revoke(lease)``,
 ``lease(lease)``, ``lease_keys(lease)``, ``leases()``, ``compact(revision)``, ``history()``,
 ``transact(checks, then[, otherwise])`` without nesting or earlier revisions, ``range(revision or null)``,
-``size(revision or null)``, ``change(revision of a put)`` → revision, key and entry of the first event of a
-watch from there.
+``size(revision or null)``, ``change(revision of a put)`` → the revision, key and entry of the first event of
+a watch that starts at that revision.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ class _Branch(NamedTuple):
 
 
 class Space:
-    """A key space as a dict for each revision. It begins with ``entries`` at ``revision``."""
+    """An etcd key space that stores a dict of entries for each revision. It starts with ``entries`` at
+    ``revision``."""
 
     def __init__(self, entries: Iterable[EtcdEntry] = (), revision: int = 1) -> None:
         self.revision = revision
@@ -86,7 +88,7 @@ class Space:
         return self.past[self.revision]
 
     def transact(self, transaction: EtcdTransaction) -> EtcdOutcome:
-        """Runs a transaction that puts no key twice. Raises :class:`Refused`."""
+        """Runs a transaction, which must not put any key twice. Raises :class:`Refused`."""
         chosen = self._choose_branch(transaction)
         steps = [*chosen.all()]
         # Like etcd, check the ranges last.
@@ -258,7 +260,8 @@ class _SpaceModel(PlainModel):
 
 
 def _execute(state: dict[str, Any], call: Call) -> Any:
-    """Executes a call on a key space that was new when the history began, and whose leases outlast it."""
+    """Executes a call on a key space. The key space must have been new when the history began, and its leases
+    must outlast the history."""
     past, ttls = state.get("past", (frozenset(),)), dict(state.get("leases", ()))
     space = Space(past[-1], len(past))
     space.oldest, space.leases = state.get("oldest", 0), set(ttls)

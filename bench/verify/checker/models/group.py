@@ -1,4 +1,5 @@
-"""The model of a group of clients: for each id a lock, whose holder is the member.
+"""The model of a membership group. Each member id is modelled as a lock, and the member that has the id is
+the lock's holder.
 
 Operations, for members without a grace period: ``join(id[, metadata])`` → token, ``try_join(id[, metadata])``
 → token or null, ``release(token)``, ``member(id)`` → null or an object with ``token``, ``expire(token)``.
@@ -27,8 +28,9 @@ _AS_LOCK: Final = {"join": "acquire", "try_join": "try_acquire", "member": "hold
 
 
 class GroupModel(Model):
-    """Each id has at most one member at a time, and tokens increase. A state is (id, state of its lock) for
-    each id that has ever been a member. Histories contain only members without a grace period."""
+    """A model in which each id has at most one member at a time, and tokens increase. A state holds a pair
+    (id, lock state) for each id that has ever been used. The history may contain only members without a grace
+    period."""
 
     initial: State = ()
 
@@ -87,10 +89,11 @@ def _step_for_member(id: str, change: Step) -> Step:
 
 
 class MessagesModel(StagedModel):
-    """Members and their messages, which have different values. Grace periods outlast the history.
+    """A model of members and their messages. Each message must have a different value, and grace periods must
+    outlast the history.
 
-    A message has the ``line`` of its sender's call, the member it is sent ``to`` (None: any), and once it is
-    ``taken``, the receiver's token and line.
+    In a message, ``line`` is the history line of the sender's call. ``to`` is the recipient, or None for any
+    member. Once the message is received, ``taken`` holds the receiver's token and the line of its call.
     """
 
     EMPTY: ClassVar = {"members": {}, "messages": [], "replies": {}}

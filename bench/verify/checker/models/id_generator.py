@@ -1,8 +1,8 @@
 """The model of an id generator: each block of ids begins after the previous block. Histories do not record
 the blocks that clients fetch for ``next``.
 
-Operations: ``take(n)`` → an object with ``start`` and ``stop``. A short history that has every block that was
-taken may also have ``last()``, which selects the plain model.
+Operations: ``take(n)`` → an object with ``start`` and ``stop``. A short history may also use ``last()``,
+which selects the plain model. Such a history must record every block that was taken.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class IdGeneratorModel(Model):
 
 
 def _execute(state: dict[str, int], call: Call) -> Any:
-    """Executes a call on a generator all of whose blocks are in the history."""
+    """Executes a call on an id generator. The history must contain every block taken from that generator."""
     last = state.get("last", 0)
     if call.op == "last":
         return last

@@ -1,17 +1,17 @@
-"""The model of a key space. Histories write its transactions as lists of words.
+"""The model of a key space. Histories encode its transactions as nested lists.
 
 Operations: ``get(k[, revision])``, ``contains(k[, revision])``, ``put(k, v)`` → revision,
 ``put_if_absent(k, v)``, ``replace(k, v, revision)``, ``remove(k[, revision])``, ``size()``, ``clear()``,
 ``transact(checks, then[, otherwise])`` → an object with ``held``, ``revision`` and ``results``.
 
 A check is ``[k, what, relation, v]``, as in ``["k", "revision", "=", 7]``. A step is ``["put", k, v]``,
-``["get", k]`` or ``["remove", k]``. It may also have ``prefix`` and a prefix, or ``range``, a start and an
-end: ``["get range", "a", "c"]``.
+``["get", k]`` or ``["remove", k]``. A get or remove step can also cover a prefix or a range, as in ``["get
+prefix", "a"]`` or ``["get range", "a", "c"]``.
 
-The following operations select the plain model, which supports only them and ``put``: ``grant(ttl)`` → lease,
-``put_leased(k, v, lease)``, ``renew(lease)``, ``revoke(lease)``, ``lease(lease)``, ``lease_keys(lease)``,
-``leases()``, ``compact(revision)``, ``history()``, ``keep_history(seconds)``, ``items(revision or null)``,
-``listed()`` → the pairs of key and value in a watch's initial listing.
+The following operations select the plain model, which supports only these operations and ``put``:
+``grant(ttl)`` → lease, ``put_leased(k, v, lease)``, ``renew(lease)``, ``revoke(lease)``, ``lease(lease)``,
+``lease_keys(lease)``, ``leases()``, ``compact(revision)``, ``history()``, ``keep_history(seconds)``,
+``items(revision or null)``, ``listed()`` → the pairs of key and value in a watch's initial listing.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class Entry(NamedTuple):
     """The encoded key, by which entries are sorted."""
     key: str
     value: str
-    """The value as canonical JSON text (see ``freeze``), like ``key``."""
+    """The value as canonical JSON text (see ``freeze``). ``key`` has the same form."""
     revision: int | None
     created: int | None
     """The revision that created the entry. This and ``revision`` are None if the call that set them has an
@@ -120,7 +120,7 @@ class Step(NamedTuple):
     first: bytes
     """The encoded key, or the beginning of the range."""
     end: bytes
-    """The end of the range; empty for a key."""
+    """The end of the range, or empty if the step is on a single key."""
     key: str = ""
     value: str = ""
     """The value of a put, as canonical JSON text."""
@@ -133,12 +133,12 @@ class Transaction(NamedTuple):
     then: list[Step]
     otherwise: list[Step]
     may_return: Callable[[bool, list[Any]], bool]
-    """Given whether the checks held and the results of the steps, returns whether the call's recorded result
-    is possible."""
+    """A function that returns whether the call's recorded result is possible. Its arguments are whether the
+    checks held, and the results of the steps."""
 
 
 class KvModel(Model):
-    """A state is (entries, revision of the last change that is known)."""
+    """The model of a key space. A state is (entries, last known revision)."""
 
     initial: State = ((), 0)
 
@@ -173,7 +173,8 @@ class KvModel(Model):
         return Effect(step, lazy=call.op == "put")
 
     def arrange(self, moves: list[Move]) -> list[Move]:
-        """Assigns each transaction of unknown outcome the revision at which other calls saw its writes."""
+        """Infers the revision of each transaction whose outcome is unknown, from other calls that saw its
+        writes."""
         seen: dict[tuple[str, str], tuple[int, int]] = {}
         for move in moves:
             if move.end is not None and move.call.op == "transact":
@@ -215,14 +216,15 @@ def _read_effect(call: Call) -> Effect:
 
 
 def _possible_writes(transaction: Transaction) -> list[tuple[str, str]]:
-    """The keys and values, frozen, that a transaction may write."""
+    """Returns the keys and values that a transaction may write, as canonical JSON text."""
     return [
         (step.key, step.value) for step in (*transaction.then, *transaction.otherwise) if step.name == "put"
     ]
 
 
 def _observed_entries(call: Call, transaction: Transaction) -> Iterator[tuple[tuple[str, str], int]]:
-    """The keys and values, frozen, that a transaction has read, with their revisions."""
+    """Yields the keys and values that a transaction has read, as canonical JSON text, each with its
+    revision."""
     outcome = call.result
     for step, result in zip(
         transaction.then if outcome["held"] else transaction.otherwise, outcome["results"], strict=False
@@ -317,8 +319,8 @@ def _matches_result(expected: Any, recorded: Any) -> bool:
 
 
 def _possible_outcomes(entries: Entries, checks: Sequence[Any]) -> list[bool]:
-    """Returns the possible answers to whether all checks hold: both True and False if that depends on an
-    unknown revision."""
+    """Returns the possible answers to the question whether all checks hold. If the answer depends on an
+    unknown revision, returns both True and False."""
     verdicts = [_check(_find(entries, place), *rest) for place, *rest in checks]
     if False in verdicts:
         return [False]
@@ -387,8 +389,8 @@ def _encode_call_key(call: Call, key: Any) -> bytes:
 
 
 def lease_info(call: Call, ttl: int | None) -> Any:
-    """Returns the result that a plain model expects from ``lease``. A ``ttl`` of None means that the lease
-    has ended."""
+    """Returns the result that a plain model expects from a ``lease`` call. A ``ttl`` of None means that the
+    lease has ended."""
     if ttl is None:
         return None
     match call.result:
@@ -398,9 +400,11 @@ def lease_info(call: Call, ttl: int | None) -> Any:
 
 
 def _execute(held: dict[str, Any], call: Call) -> Any:
-    """Executes a call on a key space whose leases and kept revisions outlast the history.
+    """Executes a call on a key space. The model assumes that no lease and no stored revision expires during
+    the history.
 
-    An entry is (encoded key, frozen key and value, lease). ``held`` also has the entries after each put."""
+    An entry is (encoded key, frozen key and value, lease). ``held`` is the model's state. It also stores a
+    snapshot of the entries after each put."""
     entries, oldest, last = held.get("entries", ()), held.get("oldest", 0), held.get("last", 0)
     match call.op, call.args:
         case "put_leased", [_, _, lease] if f"lease {lease}" not in held:
@@ -460,7 +464,8 @@ def _execute_on_leases(state: dict[str, Any], call: Call) -> Any:
 
 
 def _store_at_revision(state: dict[str, Any], call: Call, prefix: str, content: Any) -> Any:
-    """Stores ``content`` under the revision that the call returned. A lease id is also a revision."""
+    """Stores ``content`` under the revision that the call returned. This also works for leases, because a
+    lease's id is a revision."""
     if not call.is_unknown:
         if type(call.result) is not int or call.result <= state.get("last", 0):
             return REFUSED

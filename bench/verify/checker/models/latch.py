@@ -1,4 +1,4 @@
-"""The model of a latch. Histories have only latches that were created without a count.
+"""The model of a latch. A history may contain only latches that were created without a count.
 
 Operations: ``count_down([n])``, ``wait()``, ``count()``, ``reset([n])``.
 """

@@ -28,8 +28,8 @@ from quorate.bench.verify.checker.moves import (
 
 
 class ListModel(Model):
-    """A state is (elements, revision). No change is ``lazy`` (tried only when the search is stuck), since a
-    change may shift other elements."""
+    """The model of a list. A state is (elements, revision). No change is marked ``lazy``, because any change
+    may shift other elements. (The search tries a lazy change only when it is stuck.)"""
 
     initial: State = ((), 0)
 

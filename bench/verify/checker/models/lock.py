@@ -4,11 +4,11 @@ Operations of a lock: ``acquire()`` → token, ``try_acquire()`` → token or nu
 ``holder()`` → null or an object with ``token``, ``check(token)``, ``expire(token)``. Record a fenced
 transaction as a ``check``, whose result says whether it took effect.
 
-There is one holder at a time, and tokens grow. When a lease may be lost, record a call ``expire`` that never
-ends and begins at the earliest time of the loss. From then on the grant may end at any time, and ``release``
-may return false without asking the cluster. A grant to a call of unknown outcome may end by itself at any
-time; the first ``holder`` or ``release`` reveals its token. A free lock may refuse ``try_acquire`` only while
-another call may be waiting.
+There is one holder at a time, and tokens grow. If a lease may have been lost, record an ``expire`` call. That
+call begins at the earliest possible time of the loss, and never ends. From then on the grant may end at any
+time, and ``release`` may return false without asking the cluster. A call of unknown outcome may have been
+granted the lock. Such a grant may end by itself at any time, and the first ``holder`` or ``release`` call
+reveals its token. A free lock may refuse ``try_acquire`` only while another call may be waiting.
 
 ``waiting()`` selects the staged model, which also supports ``acquire``, ``release``, ``holder`` and
 ``expire``. It does not check the length of a lock's delay.
@@ -46,7 +46,7 @@ class GrantsModel(Model):
 
     def __init__(self, calls: list[Call]) -> None:
         self._expiries: Final[dict[int, int]] = {}
-        """For each token, the line of the history after which its lease may be lost."""
+        """Maps each token to the history line after which its lease may have been lost."""
         for call in calls:
             if call.op == "expire":
                 token = require_int(call, call.args[0], "the token")
@@ -62,24 +62,25 @@ class GrantsModel(Model):
         )
 
     def _may_be_lost(self, token: int, call: Call) -> bool:
-        """Whether the lease may have been lost before the call ended. A client that finds its lease lost does
-        not ask the cluster, where the grant may still exist."""
+        """Whether the lease may have been lost before the call ended. A client that considers its lease lost
+        answers locally without asking the cluster, although the cluster may still hold the grant."""
         return self._expiries.get(token, call.end_line or 0) < (call.end_line or 0)
 
     def _check(self, call: Call, holds: Callable[[State, int], bool]) -> Effect:
-        """Returns the effect of a ``check``. It passes only while the grant is held, and fails only if the
-        grant has ended or its lease may be lost."""
+        """Returns the effect of a ``check`` call. A check may pass only while the grant is held. It may fail
+        only if the grant has ended, or if its lease may have been lost."""
         token, has_passed = require_int(call, call.args[0], "the token"), bool_result(call)
         is_excused = not has_passed and self._may_be_lost(token, call)
         return query_effect(lambda state: is_excused or holds(state, token) == has_passed)
 
 
 class LockModel(GrantsModel):
-    """One holder at a time, with growing tokens. A state is (token, last token, loose).
+    """The model of a lock: one holder at a time, with increasing tokens. A state is (token, last token,
+    loose).
 
-    ``loose``: the grant belongs to a call of unknown outcome. It may end by itself at any time, and its token
-    is 0 until another call reveals it. A known grant ends by its release, or after a call ``expire``, which
-    marks the earliest time at which its lease may be lost.
+    ``loose`` is true if the grant belongs to a call of unknown outcome. Such a grant may end by itself at any
+    time, and its token is 0 until another call reveals it. A known grant ends when it is released, or some
+    time after an ``expire`` call begins. That call marks the earliest time at which its lease may be lost.
     """
 
     initial: State = FREE
@@ -131,8 +132,8 @@ class LockModel(GrantsModel):
 
 
 def _free_states(state: State) -> States:
-    """Returns the free state if the lock is free or its grant may have ended by itself. Otherwise returns no
-    state."""
+    """Returns the states in which the lock is free. The result has one state if the lock is free already, or
+    if its grant may have ended by itself. Otherwise it is empty."""
     if state[2]:
         return ((0, state[1], False),)
     return () if state[0] else (state,)
@@ -143,8 +144,8 @@ def _end_grant_step(token: int) -> Step:
 
 
 def _release_step(token: int) -> Step:
-    """Returns the step in which the holder of ``token`` releases the lock. If the current token is unknown,
-    it may be ``token``."""
+    """Returns the step in which the holder of ``token`` releases the lock. If the current holder's token is
+    unknown, the step assumes that it is ``token``."""
 
     def step(state: State) -> States:
         held, last, loose = state
@@ -179,8 +180,8 @@ def _holder_query_step(token: int | None) -> Step:
 
 
 class WaitQueueModel(StagedModel):
-    """A lock's holder and its queue of waiting calls, each stored as [token, data]. Candidates have distinct
-    data."""
+    """A model of a lock's holder and its queue of waiting calls. The holder and each waiter are stored as
+    [token, data]. Each candidate in an election must have different data."""
 
     EMPTY: ClassVar = {"holder": None, "line": [], "last": 0}
     WAITS = ("acquire", "campaign")

@@ -30,9 +30,10 @@ from quorate.bench.verify.checker.plain import ANY, REFUSED, PlainModel, unsuppo
 
 
 class EntryModel(Model):
-    """The entry at an index, which is written once and never changes. The state is its frozen value.
+    """The model of the entry at one index. The entry is written once and never changes. The state is its
+    value as canonical JSON text.
 
-    If an append has an unknown outcome, its entry exists from the first call that returns the entry.
+    If an append has an unknown outcome, the model creates its entry when a call first returns that entry.
     """
 
     initial: State = ABSENT

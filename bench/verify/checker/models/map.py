@@ -1,7 +1,7 @@
 """The model of a whole map, for histories that list it, clear it, or ask for its size.
 
-Revisions grow over all keys. A later result may reveal an unknown revision, which must then fit between those
-of the changes around it.
+All keys share one increasing sequence of revisions. If the revision of a change is unknown, a later result
+may reveal it. It must then lie between the revisions of the previous and the next change.
 
 Operations: ``get(k)``, ``entry(k)``, ``contains(k)``, ``put(k, v)`` → revision, ``get_and_put(k, v)`` →
 entry, ``put_if_absent(k, v)``, ``replace(k, v, revision)``, ``compare_and_set(k, old, new)``,
@@ -11,8 +11,8 @@ entry, ``put_if_absent(k, v)``, ``replace(k, v, revision)``, ``compare_and_set(k
 The following operations select the plain model: ``add_once(k, member)``, ``set_ttl(k, seconds)``, ``ttl(k)``
 → seconds, ``"never"`` or null, ``put_many({k: v, …})``, ``get_many([k, …])``. That model checks whether an
 entry expires, but not when. It also supports ``get``, ``contains``, ``put``, ``remove(k)``,
-``compare_and_set``, ``increment``, ``check(k, 0)``, ``size`` and ``clear``. ``keeping(operation, …)`` is one
-of its writes with a ``ttl`` and ``keep_lifetime``.
+``compare_and_set``, ``increment``, ``check(k, 0)``, ``size`` and ``clear``. ``keeping(operation, …)`` records
+one of these writes when it is called with both ``ttl`` and ``keep_lifetime``.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ Entries = tuple[tuple[str, Cell], ...]
 """(key, cell) for each key in the map, sorted by key. A cell's minimum revision is the last revision that was
 known when the cell changed."""
 Order = tuple[tuple[str, int], ...]
-"""The keys whose revision a later result may still reveal, in the order in which they changed. Each has an
-upper bound on its revision, or 0 for no bound."""
+"""The keys whose revision is still unknown but may be revealed by a later result, in the order in which they
+changed. Each key is paired with an upper bound on its revision, or with 0 if there is no bound."""
 
 
 class WholeMapModel(Model):
-    """A state is (entries, order, last known revision)."""
+    """The model of a whole map. A state is (entries, order, last known revision)."""
 
     initial: State = ((), (), 0)
 
@@ -95,7 +95,8 @@ class WholeMapModel(Model):
                 for next_state in record_change((_with_cell(held, key, cell), *between[1:]))
             )
 
-        # A revealed revision fixes the order among changes of other keys, so the change cannot come later.
+        # If a result reveals this key's revision, that fixes the change's order relative to changes of other
+        # keys. The search then cannot postpone the change.
         is_lazy = key not in self._revealed or inner.gives == ABSENT
         return Effect(step, lazy=is_lazy)
 
@@ -104,7 +105,7 @@ class WholeMapModel(Model):
 
 
 def _revealed_revision(call: Call) -> int | None:
-    """The revision of the previous entry, if the call reveals it."""
+    """Returns the revision that the entry had before this call, or None if the call does not reveal it."""
     match call.op:
         case "get":
             return call.position

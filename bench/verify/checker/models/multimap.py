@@ -34,8 +34,9 @@ Values = tuple[str, ...]
 
 
 class ValuesModel(Model):
-    """The model of one key of a multimap. A state is (values in order, revision). Only a removal is ``lazy``
-    (tried only when the search is stuck), because other changes affect the order of later values."""
+    """The model of one key of a multimap. A state is (values in order, revision). Only removals are marked
+    ``lazy``, because other changes affect the order of later values. (The search tries a lazy change only
+    when it is stuck.)"""
 
     initial: State = ((), 0)
 
@@ -67,7 +68,7 @@ class ValuesModel(Model):
 
 
 class WholeMultimapModel(Model):
-    """A state is (keys with their values, revision)."""
+    """The model of a whole multimap. A state is (keys with their values, revision)."""
 
     initial: State = (frozenset(), 0)
 
@@ -119,7 +120,7 @@ def _written_values(call: Call) -> list[str]:
 
 
 def _observed_values(call: Call) -> list[str]:
-    """Returns the values whose presence a call of known outcome has observed."""
+    """Returns the values that the call's result shows to be present. The call must have a known outcome."""
     match call.op:
         case "get":
             return list(frozen_list(call, call.result))
@@ -153,8 +154,8 @@ def _read_condition(call: Call) -> Callable[[Values], bool] | None:
 
 
 def _make_change(call: Call) -> Callable[[Values], Values | None]:
-    """Returns a function that maps a key's values to its values after the call. The function returns None if
-    the call's result is impossible for those values."""
+    """Returns a function that takes a key's values before the call, and returns the values after the call.
+    The function returns None if the call could not have had its recorded result with those values."""
     match call.op:
         case "put":
             added = freeze(call.args[1])

@@ -1,8 +1,8 @@
 """The model of a queue, which delivers each element at most once.
 
-A call of unknown outcome that takes an element may keep it, or put it back in its original position at any
-later time: until then the element is in limbo. A state is (elements, limbo, next number, revision). An
-element is its number in the order of offers, and its value.
+A call of unknown outcome may have taken an element. The call may keep that element, or put it back in its
+original position at any later time. Until then, the element is *in limbo*. A state is (elements, limbo, next
+number, revision). An element is a pair of its sequence number among all offers and its value.
 
 Operations: ``offer(x)`` → revision, ``offer_many([x, …])`` (one command, so at most 200), ``poll()``,
 ``take()``, ``peek()``, ``size()``, ``elements()``, ``clear()``.
@@ -53,7 +53,8 @@ class QueueModel(Model):
         self._delivered_once: Final = {value for value in offers if offers[value] == takes[value] == 1}
 
     def prefers_unknown(self, state: State) -> bool:
-        """Returns whether no call of known outcome took the first element. That element then blocks all
+        """Returns whether the search should try calls of unknown outcome first. That is so if no call of
+        known outcome took the element at the front of the queue, because this element blocks all the
         others."""
         return bool(state[0]) and state[0][0][1] not in self._delivered
 
@@ -68,8 +69,8 @@ class QueueModel(Model):
                 step = _deliver_step(value, or_empty=call.op == "poll")
                 if value == NULL:
                     return Effect(step)
-                # Place the call at once if no other call can have taken this value, and no read checks that
-                # it is still queued.
+                # The search can place this call at once if only this call can have taken the value, and if
+                # the history has no reads that could see the value still in the queue.
                 return Effect(step, at_once=value in self._delivered_once and not self._has_reads)
             case "peek":
                 return Effect(_peek_step(freeze(call.result)))
@@ -109,7 +110,8 @@ def _move_to_limbo(state: State) -> States:
 
 
 def _limbo_front(state: State, value: str) -> Iterable[Element]:
-    """The elements in limbo that have this value and would be first if put back."""
+    """Returns the elements in limbo that have this value, and that would be at the front of the queue if they
+    were put back."""
     elements, limbo, *_ = state
     return (one for one in limbo if one[1] == value and (not elements or one < elements[0]))
 
@@ -183,8 +185,8 @@ def returned_values(call: Call) -> list[str]:
 
 
 def narrow_offers(moves: Sequence[Move]) -> list[Move]:
-    """Uses the order of deliveries to narrow the intervals in which offers took effect. Omits offers of
-    unknown outcome that no result depends on."""
+    """Uses the order of deliveries to narrow the interval in which each offer took effect. Drops an offer of
+    unknown outcome if no result depends on it."""
     require_observed_writes(moves, offered, returned_values)
     if not any(move.call.op in READ_OPS and not move.call.is_unknown for move in moves):
         seen = {value for move in moves if not move.call.is_unknown for value in returned_values(move.call)}
@@ -195,7 +197,7 @@ def narrow_offers(moves: Sequence[Move]) -> list[Move]:
             if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
         ]
     pairs = _match_deliveries(moves)
-    # Later elements may overtake an element that a call of unknown outcome takes and puts back.
+    # A call of unknown outcome may take an element and put it back. Later elements may overtake it meanwhile.
     strict = not any(move.call.op in TAKES and move.call.is_unknown for move in moves)
     if strict:
         _narrow_starts(pairs)
@@ -230,8 +232,8 @@ def _match_deliveries(moves: Sequence[Move]) -> list[_Delivery]:
 
 
 def _narrow_starts(pairs: Sequence[_Delivery]) -> None:
-    """Moves the start of each offer later: it took effect after every offer whose element was delivered
-    before its own."""
+    """Moves the start of each offer later where possible. If element A was delivered before element B, then
+    B's offer took effect after A's offer."""
     by_end = sorted(pairs, key=lambda pair: pair.end)
     index = latest = 0
     for pair in sorted(pairs, key=lambda pair: pair.start):
@@ -242,8 +244,9 @@ def _narrow_starts(pairs: Sequence[_Delivery]) -> None:
 
 
 def _narrow_ends(pairs: Sequence[_Delivery], strict: bool) -> None:
-    """Moves the end of each offer earlier: it took effect before every offer whose element was delivered
-    after its own. This is certain if ``strict``; otherwise it is only a hint for the search."""
+    """Moves the end of each offer earlier where possible. If element A was delivered before element B, then
+    A's offer took effect before B's offer. This is certain if ``strict`` is true. Otherwise it is only used
+    as a hint for the search."""
     by_start = sorted(pairs, key=lambda pair: -pair.start)
     index = 0
     earliest = NEVER
