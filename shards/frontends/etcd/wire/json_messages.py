@@ -214,8 +214,8 @@ def _parse_scalar(field: Field, value: Any) -> Any:
 
 
 def _parse_int64(value: Any) -> int | None:
-    """Returns the 64-bit integer that a value such as ``10``, ``"10.0"`` or ``"1e1"`` stands for, or None if
-    it is no such integer."""
+    """Parses a value such as ``10``, ``"10.0"`` or ``"1e1"`` as a 64-bit integer. Returns None if the value
+    is not a whole number, or is out of range."""
     if not isinstance(value, (int, str)) or len(str(value)) > _DIGITS_MAX:
         return None
     try:
