@@ -1,5 +1,5 @@
-"""Periodic background cleanup of what other processes have left behind. There is no dedicated cleanup
-process, so each process does its share."""
+"""Periodic background jobs that clean up data left behind by other processes. There is no dedicated cleanup
+process, so every process runs these jobs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ logger: Final = logging.getLogger("quorate.chores")
 
 
 class Chore:
-    """A background thread that runs a function periodically, until the function's client is closed."""
+    """A background thread that runs a function periodically. It stops when the function raises ClientClosed
+    or PermissionDenied."""
 
     def __init__(self, work: Callable[[], object], pause: float | None = None) -> None:
         """``pause`` is the time between runs in seconds; by default ``PAUSE_S``."""

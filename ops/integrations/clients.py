@@ -1,8 +1,9 @@
-"""Shares Quorate clients among all the connections, backends and stores that integrated libraries ("tools",
-such as Celery and Django) open in a process, and validates their settings.
+"""Lets all integrations in a process, such as Celery and Django, share their Quorate clients. Also validates
+the integrations' settings.
 
-When another cluster takes the place of a client's own, as after ``quorate dev`` restarts with new data, that
-client is *replaced*: it is closed, and the tools continue with a new one. See :class:`SharedHandles`.
+A different cluster may appear at a client's addresses, for example when ``quorate dev`` restarts with new
+data. The client is then *replaced*: it is closed, and the integrations continue with a new client. See
+:class:`SharedHandles`.
 """
 
 from __future__ import annotations
@@ -38,13 +39,14 @@ CLIENT_OPTIONS: Final = (
 )
 """The settings of an integration that are passed on to ``quorate.blocking.connect``."""
 SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
-"""The longest delay or time to live, with room for margins."""
+"""The longest delay or time to live, in seconds. It is an hour below the cluster's limit, so that callers can
+add a safety margin."""
 
 logger: Final = logging.getLogger("quorate.clients")
 
 _clients: Final[dict[object, Client]] = {}
-"""The shared clients. The first client is keyed by its URL and options, and each successor by the client that
-it replaces."""
+"""The shared clients. An original client's key is its URL and options. When a client is replaced, the new
+client is stored with the old client as its key."""
 _replaced_clients: Final[set[Client]] = set()
 _defaults: Final[dict[str, Any]] = {}
 """Default options of this process's clients. An integration's own settings override them."""
@@ -72,8 +74,8 @@ def check_seconds(setting_name: str, seconds: object) -> float:
 
 
 def time_to_live(seconds: float | None) -> float | None:
-    """Returns ``seconds`` as a time to live, or None (no expiry) if it is None or longer than the cluster can
-    count."""
+    """Converts ``seconds`` to a time to live. Returns None, which means no expiry, if ``seconds`` is None or
+    exceeds ``SECONDS_MAX``."""
     return None if seconds is None or seconds > SECONDS_MAX else float(seconds)
 
 
@@ -83,21 +85,22 @@ def is_cluster_url(url: object) -> bool:
 
 
 def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
-    """Returns this process's client for a URL and the ``CLIENT_OPTIONS`` among ``settings``. The client
-    connects at its first call, reconnects in a forked process, and stays open until the process exits or it
-    is replaced. Without a URL it takes ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
+    """Returns this process's shared client for a URL and settings. Only the settings named in
+    ``CLIENT_OPTIONS`` are used. If ``url`` is None, uses ``QUORATE_URL``. The client connects at its first
+    call, and reconnects after a fork. It stays open until the process exits or the client is replaced. Raises
+    ValueError for an invalid URL or option."""
     options = _defaults | {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
     key: object = (url, *options.items())
-    # This takes no lock, since a fork could copy a held lock. A race is harmless: the losing client has never
-    # connected.
+    # This takes no lock, since a fork could copy a held lock. If two threads race, the extra client is simply
+    # dropped, and it has not connected yet.
     while is_replaced(client := _clients.get(key) or _clients.setdefault(key, connect(url, **options))):
         key = client
     return client
 
 
 def is_replaced(client: Client) -> bool:
-    """Whether another cluster has taken the addresses of a shared client. If so, closes the client. Any
-    thread may call it. It neither waits nor connects."""
+    """Whether a shared client is obsolete because a different cluster now answers at its addresses. If so,
+    closes the client. Any thread may call this function. It neither waits nor connects."""
     mismatch = None if client in _replaced_clients else get_cluster_mismatch(client)
     if mismatch is not None:
         _replaced_clients.add(client)
@@ -136,7 +139,8 @@ class SharedHandles(Generic[T]):
         return self._client_and_handles
 
     def call(self, work: Callable[..., R], /, *arguments: Any, **options: Any) -> R:
-        """Calls ``work`` with the handles and the arguments, and again if their client is replaced."""
+        """Calls ``work`` with the handles and the given arguments. If the call fails because the client was
+        replaced, repeats it with the new client's handles."""
         while True:
             client, handles = self.current()
             with suppress_if_replaced(client):
@@ -144,8 +148,8 @@ class SharedHandles(Generic[T]):
 
 
 def wait_for_call(call: Future[Any], seconds: float | None) -> None:
-    """Waits for a submitted call as for a blocking call: an interrupt ends the wait, and so does an outage
-    inside ``Outage.heeded``."""
+    """Waits at most ``seconds`` for a submitted call. As with a blocking call, an interrupt ends the wait
+    early. Inside ``Outage.fail_fast``, an outage also ends it."""
     wait_interruptibly(lambda left: bool(wait([call], left).done), seconds)
 
 
@@ -156,8 +160,9 @@ def call_each(
     arguments: Iterable[tuple[Any, ...]],
     **options: Any,
 ) -> list[T]:
-    """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are in progress together
-    share round trips and disk syncs. Returns the results in order, or raises the first error."""
+    """Calls ``method`` once for each tuple of arguments, with up to ``window`` calls in progress at a time.
+    Concurrent calls share round trips and disk syncs. Returns the results in order, or raises the first
+    error."""
     calls: deque[Future[T]] = deque()
     results = []
 

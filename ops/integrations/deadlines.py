@@ -1,15 +1,18 @@
 """Lets the entries of a cache expire by the wall clock.
 
-The cluster's clock stops during an outage, so a time to live may end late. It still frees the space.
-But each entry also has a *deadline* on the wall clock, after which readers treat it as missing. Older
-releases must read the same entries, so the deadline has two forms:
+The cluster's clock stops during an outage, so an entry's time to live may end late. The cache therefore
+relies on the time to live only to free space. Each entry also has a *deadline* on the wall clock, after which
+readers treat the entry as missing. Older releases must still be able to read the entries, so the deadline is
+stored in one of two forms:
 
-- A *stamp* follows a pickle, where ``pickle.loads`` ignores it. It costs no round trip.
-- A *note* is another entry of the map. It serves integers, to which the cluster adds, and values in parts.
-  It is valid only for the ``Entry.expires`` that it records. So an increment keeps it, and any other write
-  voids it.
+- A *stamp* is a suffix after the pickled value. ``pickle.loads`` ignores it, and it costs no extra round
+  trip.
+- A *note* is a separate entry of the map. It is used for values that cannot have a suffix: integers, and
+  large values that are stored in parts. A note records the value's ``Entry.expires``, and is valid only while
+  that is unchanged. So a note survives an increment, but no other write.
 
-An entry with neither has only its time to live. It is from an older release, or its writer has died.
+An entry without a stamp or a note expires only by its time to live. That happens if an older release wrote
+the entry, or if the writer died before it wrote the note.
 """
 
 from __future__ import annotations
@@ -28,15 +31,17 @@ from quorate.primitives.types.map.handle import Entry
 CONCURRENT_CALLS: Final = 200
 """The maximum number of calls to the cluster in progress at a time."""
 MARGIN_S: Final = 600.0
-"""A deadline note (a separate map entry) outlives its cache entry by this many seconds, since the entry's
-Raft group may be down while the note's group is up."""
+"""Extra time to live, in seconds, for the map entry that records a cache entry's deadline. That record must
+outlive the cache entry, even if the cache entry's Raft group is down for a while and its timer pauses."""
 _STAMP: Final = struct.Struct(">dc")
-"""The layout of the suffix after a pickle: the deadline, and a letter for the call that wrote it (set or
-add). The letter is unambiguous: a pickle ends with a full stop, and a reference to parts with a digit."""
+"""The layout of the deadline suffix that is appended to a pickled value. It has the deadline, and one letter
+that says whether ``set`` or ``add`` wrote the value. No other value ends with a letter: a pickle ends with a
+full stop, and a reference to a large value's parts ends with a digit."""
 _STAMP_OF_SET: Final = b"S"
 _STAMP_OF_ADD: Final = b"A"
 _NO_NOTE: Final = (math.inf, None)
-"""Stands in for a missing deadline note. A note is a pair of the deadline and ``Entry.expires``."""
+"""The default for a cache entry that has no separate deadline record. Such a record is a pair (deadline,
+``Entry.expires``)."""
 
 
 def _is_stamped(stored: Any) -> bool:
@@ -48,14 +53,15 @@ def _deadline(stored: Any, note: Any) -> float:
 
 
 def _note_key(key: str | bytes) -> bytes:
-    """Returns the key of an entry's deadline note. It cannot collide with cache keys, which are strings or 32
-    bytes."""
+    """Returns the key of the separate map entry that holds the deadline for ``key``. It cannot collide with a
+    cache key, because a cache key is a string or exactly 32 bytes."""
     return b"until " + (hashlib.sha256(key.encode()).digest() if isinstance(key, str) else key)
 
 
 def add_stamp(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
-    """Returns the value to store: a pickle with its deadline appended if that fits, otherwise the value
-    unchanged. Call :func:`write_deadline_notes` after storing it."""
+    """Appends the deadline to a pickled value, and returns the result. Returns the value unchanged if it has
+    no ``ttl``, is not a pickle, or is too large. Call :func:`write_deadline_notes` after storing the
+    value."""
     if ttl is None or not isinstance(value, bytes) or len(value) + _STAMP.size > WHOLE_BYTES_MAX:
         return value
     return value + _STAMP.pack(time.time() + ttl, _STAMP_OF_ADD if is_added else _STAMP_OF_SET)
@@ -68,8 +74,8 @@ def write_deadline_notes(
     keys = [key for key, value in written.items() if not _is_stamped(value)]
     if ttl is None or not keys:
         return
-    # Read the entries before their TTLs: if another write comes in between, the note is ignored rather than
-    # wrong.
+    # Read the entries before their TTLs. If another write comes in between, readers then ignore the deadline
+    # record instead of using a wrong deadline.
     entries = call_each(large.client, CONCURRENT_CALLS, large.map.entry, zip(keys), timeout=timeout)
     ttls = call_each(large.client, CONCURRENT_CALLS, large.map.ttl, zip(keys), timeout=timeout)
     notes: dict[Any, Any] = {
@@ -93,19 +99,20 @@ def _is_overdue(entry: Entry[Any], note: Any) -> bool:
         return False
     if not _is_stamped(entry.value):
         return bool(note[1] == entry.expires)
-    # An older release's ``touch`` does not update the stamp. A lock taken with ``add`` and renewed that way
-    # must stay taken.
+    # An older release's ``touch`` extends the entry without updating its deadline suffix. So trust the suffix
+    # of an ``add`` entry only if the entry is unchanged: it may be a lock that ``touch`` has renewed.
     return entry.value.endswith(_STAMP_OF_SET) or entry.revision == entry.created
 
 
 def drop_overdue(large: LargeMap, values: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:
-    """Returns the values that were read from the map, without the entries that are past their deadlines."""
+    """Takes ``values`` that were read from the map, and returns those that are not past their deadlines."""
     notes, live_values = _read_notes(large, values, timeout), {}
     for key, stored in values.items():
         deadline_note = notes.get(key, _NO_NOTE)
         if _deadline(stored, deadline_note) > time.time():
             live_values[key] = stored
-        # The note or stamp may be outdated. Only the full entry shows that, which costs a round trip.
+        # The stored deadline has passed, but it may be outdated. Read the full entry to check, which costs a
+        # round trip.
         elif (entry := large.map.entry(key, timeout=timeout)) is not None and not _is_overdue(
             entry, deadline_note
         ):

@@ -18,8 +18,9 @@ class Mirror:
     """A local copy of a map's entries, for use by one thread at a time. The copy changes only in
     :meth:`update`.
 
-    The client's thread calls ``wake`` when an update has something to do. The watch begins with the first
-    update. Memory is bounded by the size of the map, even if no further update comes.
+    The first call of ``update`` starts a watch on the map. The client's thread calls ``wake`` whenever
+    ``update`` should be called again. Memory use is bounded by the size of the map, even if ``update`` is
+    never called again.
     """
 
     def __init__(self, client: Client, source: Map, wake: Callable[[], object]) -> None:
@@ -37,9 +38,9 @@ class Mirror:
         """Whether the current watch's initial listing of the map has been applied to ``entries``."""
 
     def update(self) -> set[Any]:
-        """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster.
-        Raises the error that ended the watch, unless listing the map again fixes it; the next call then
-        starts a new watch."""
+        """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster. If
+        the watch has failed and listing the map again can fix that, starts a new watch. Otherwise raises the
+        watch's error, and the next call starts a new watch."""
         if self._inbox is None:
             self._inbox, self.began_at = _Inbox(self.client, self.source, self._wake), time.time()
         inbox = self._inbox
@@ -86,8 +87,8 @@ class _Inbox:
         self._wake: Final = wake
         self._lock: Final = threading.Lock()
         self._events: dict[Any, tuple[Event, float] | None] = {}
-        """By key: the latest event that is not yet taken and its arrival time, or None if the key was
-        removed."""
+        """The changes that :meth:`take` has not returned yet. Maps each key to (latest event, arrival time),
+        or to None if the key was removed."""
         self._mirrored_keys: Final[set[Any]] = set()
         """The keys that the mirror has."""
         self._is_listed = self._is_closed = False
@@ -97,7 +98,8 @@ class _Inbox:
         self.is_applied = False
 
     def take(self) -> dict[Any, tuple[Event, float] | None] | None:
-        """Returns the events since the last call, or None while the listing is incomplete."""
+        """Returns the events that have arrived since the last call. Returns None until the watch has finished
+        its initial listing of the map."""
         if self._call.done():
             if self._watch is not None:
                 raise self._call.exception() or _Cleared

@@ -1,9 +1,9 @@
-"""Distinguishes an outage from an election or a slow call, so that a web request can fail before the web
-server kills it.
+"""Detects a cluster outage, as opposed to an election or a slow call. A web request can then fail with an
+error before the web server kills it.
 
-Once a call has waited for a moment, the process sends the cluster one cheap probe. The cluster counts as
-*down* while that probe stays unanswered for too long. Later calls then fail at once, so a tool's retries do
-not multiply the wait.
+Once a call has waited for a moment, the process sends the cluster one cheap probe. If that probe stays
+unanswered for too long, the cluster counts as *down* until it answers. Meanwhile calls fail at once, so that
+retries by Celery or Django do not multiply the wait.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ CONNECT_S: Final = 4.0
 """The default of Celery's ``broker_connection_timeout``."""
 TIMEOUTS_IF_REFUSED: Final = 0.5
 TIMEOUTS_IF_SILENT: Final = 2.5
-"""The cluster counts as down after this many connection timeouts without an answer. ``TIMEOUTS_IF_REFUSED``
-applies instead if every node refuses connections."""
+"""The cluster counts as down if it has not answered for this multiple of the connection timeout. If every
+node refuses connections, ``TIMEOUTS_IF_REFUSED`` applies instead."""
 RETRY_SECONDS: Final = 0.5
 
 logger: Final = logging.getLogger("quorate.outages")
@@ -91,9 +91,9 @@ class Outage:
 
     @contextmanager
     def fail_fast(self, connect_s: float | None, error: type[ClusterDown] = ClusterDown) -> Iterator[None]:
-        """Makes the block's calls raise ``error`` while the cluster is down. Inside a Celery task they keep
-        waiting instead: no web server kills a task, and a chain would break if its task could not send the
-        next one."""
+        """Makes the cluster calls in the block raise ``error`` while the cluster is down. This has no effect
+        inside a Celery task, where calls keep waiting. No web server kills a task, and a chain would break if
+        one of its tasks failed to send the next task."""
 
         def check(*, is_slow: bool = True) -> None:
             if is_slow:
@@ -115,7 +115,8 @@ _outages: Final[dict[Client, Outage]] = {}
 
 
 def outage_of(client: Client, name: str) -> Outage:
-    """Returns the client's :class:`Outage`. ``name`` is a primitive that the client may read."""
+    """Returns the client's shared :class:`Outage`. ``name`` is the primitive that it reads to probe the
+    cluster, so the client needs permission to read it."""
     return _outages.get(client) or _outages.setdefault(client, Outage(client, name))
 
 
@@ -160,9 +161,9 @@ def call_later(seconds: float, function: Callable[[], object]) -> None:
 
 
 def default_timeout(seconds: float) -> float:
-    """Returns the timeout of a call for which the user has set none: ``seconds``, or infinity inside a Celery
-    task. A task waits out any outage, as its worker does when storing the result. If the task gave up, Celery
-    would acknowledge it, and drop its retry or the rest of its chain.
+    """Returns the timeout for a call if the user has configured none. That is ``seconds``, or infinity inside
+    a Celery task. A task must wait until an outage ends. If the task failed instead, Celery would still
+    acknowledge it, and its retry or the rest of its chain would be lost.
     """
     return math.inf if is_in_task() else seconds
 

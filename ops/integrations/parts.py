@@ -1,24 +1,26 @@
-"""Stores values of up to 64 MiB in parts. The value's *owner*, a map entry or a message, holds only a
-reference.
+"""Stores large values, of up to 64 MiB, by splitting them into parts. The map entry or message that would
+contain the value is called its *owner*. The owner holds only a reference to the parts.
 
 The parts are in a sorted map:
 
 | key | value |
 |---|---|
-| ``part/ID/N`` | the Nth part of the value, which begins with ``b`` for bytes or ``t`` for a text |
-| ``new/ID`` | a note with the owner, which may not be written yet |
-| ``used/ID`` | that note, renamed once the owner is written |
-| ``sweeping`` | put for a while by the program that looks for parts without an owner |
+| ``part/ID/N`` | the Nth part of the value. Part 0 begins with ``b`` for bytes or ``t`` for a text |
+| ``new/ID`` | an ownership record, which names the owner. The owner may not exist yet |
+| ``used/ID`` | the same record, renamed after the owner has been written |
+| ``sweeping`` | a short-lived marker: a process is sweeping for parts without an owner |
 
-A writer puts the parts under its session, so they are removed if it dies. Then it puts the note, gives the
-parts the owner's time to live, writes the owner, and renames the note. So a reference never precedes its
-parts. Parts never change, so a reader gets the whole value or none.
+A writer first stores the parts under its session, so that they are removed if it dies. Then it writes the
+``new/`` record, gives the parts the owner's time to live, and writes the owner. Finally it renames the record
+to ``used/``. So all parts exist before any reference to them does. Parts never change, so a reader gets the
+whole value or none.
 
-A program that removes an owner removes its parts. If it dies in between, a sweep does it. A sweep also
-renames a note that has been new for too long. That fences its writer, whose call then fails.
+A program that removes an owner also removes the parts. If the program dies in between, a periodic sweep
+removes them. The sweep also renames any ``new/`` record that is too old. The slow writer's own rename then
+fails, and so does its call.
 
-One group serves each sorted map, and writes each part twice. Older releases cannot read parts: a worker makes
-the message a dead letter, a caller fails to decode the result, and a cache returns None.
+A single Raft group serves the sorted map, and writes each part twice. Older releases cannot read parts: a
+worker makes the message a dead letter, a caller fails to decode the result, and a cache returns None.
 """
 
 from __future__ import annotations
@@ -45,18 +47,20 @@ PART_BYTES: Final = 512 << 10
 CONCURRENT_PARTS: Final = 4
 """The maximum number of parts in transfer at a time. More would delay other calls to the same Raft group."""
 MARGIN_S: Final = 10.0
-"""Parts live this many seconds longer than the entry or message that refers to them, whose time to live
-starts later."""
+"""Extra time to live, in seconds, for the parts of a large value. The parts are written before the entry or
+message that refers to them, and must not expire before it does."""
 OWNER_WRITE_LIMIT_S: Final = 60.0
-"""The seconds that a writer has, after storing a value's ``new/`` note, to write the entry or message that
-refers to the value. After that, a sweep may remove the parts."""
+"""The time limit, in seconds, for finishing the write of a large value. It starts when the writer stores the
+``new/`` record. Within this time, the writer must write the entry or message that refers to the value.
+Otherwise a sweep may remove the parts."""
 _REFERENCE_PREFIX: Final = b"N.parts "
-"""The prefix of every reference to parts. It is also a pickle of None, so the caches of older releases see a
-miss."""
+"""The prefix of every reference to parts. The prefix is also a valid pickle of None, so the cache of an older
+release reads a reference as a miss."""
 
 Owner = dict[str, Any]
-"""Identifies the entry or message that refers to a large value. It has the keys ``map`` and ``key``, or
-``queue`` and (once known) ``task``. Such a task's value holds the reference in its field ``parts``."""
+"""Identifies the map entry or queued task that refers to a large value. For a map entry, the dict has the
+keys ``map`` and ``key``. For a task, it has ``queue``, and also ``task`` once the task's number is known. The
+task's value holds the reference in its field ``parts``."""
 
 
 def is_reference(value: object) -> TypeGuard[bytes]:
@@ -86,8 +90,8 @@ def _add_margin(ttl: float | None) -> float | None:
 
 
 class Parts:
-    """Stores one integration's large values in parts. Threads can share it. Each ``timeout`` argument applies
-    to every single call to the cluster."""
+    """Stores one integration's large values in parts. Threads can share an instance. A method's ``timeout``
+    applies to each of its cluster calls separately."""
 
     def __init__(self, client: Client, name: str) -> None:
         self._client: Final = client
@@ -106,7 +110,8 @@ class Parts:
         )
 
     def put_briefly(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
-        """Stores a value without an owner, so that it simply expires after ``ttl``. Returns its reference."""
+        """Stores a value that is not tied to any entry or message, and that expires after ``ttl``. Returns a
+        reference to the value."""
         reference, parts = self._split(value)
         call_each(self._client, CONCURRENT_PARTS, self._map.put, parts, ttl=_add_margin(ttl), timeout=timeout)
         return reference
@@ -115,8 +120,9 @@ class Parts:
     def store_for_owner(
         self, value: str | bytes, owner: Owner, ttl: float | None, *, timeout: float | None
     ) -> Iterator[bytes]:
-        """Stores a value, and yields the reference, which the block may write to the owner. Raises TooLarge,
-        and Unavailable if the parts were removed meanwhile."""
+        """Stores a large value in parts, and yields a reference to them. The block should write that
+        reference to ``owner``, the entry or message for the value. Raises TooLarge if the value is too large,
+        and Unavailable if the parts were removed in the meantime."""
         reference, parts = self._split(value)
         self.sweeper.start()
         try:
@@ -130,7 +136,7 @@ class Parts:
             for key in (
                 *_part_keys(reference),
                 f"new/{_id(reference)}",
-            ):  # The session may outlive this failure.
+            ):  # Remove the parts now, since the session may live on.
                 self._client.submit(self._map.remove, key)
             raise
         yield reference
@@ -147,8 +153,8 @@ class Parts:
         return all(call_each(self._client, CONCURRENT_PARTS, self._map.set_ttl, arguments, timeout=timeout))
 
     def _mark_used(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
-        """Renames the value's note from ``new/`` to ``used/``. Returns False if another process has already
-        done so."""
+        """Renames the value's ownership record from ``new/`` to ``used/``. Returns False if another process
+        has already renamed it."""
         id, note = _id(reference), {"owner": owner}
         steps = (
             step(self._map.remove, f"new/{id}"),
@@ -175,8 +181,8 @@ class Parts:
             self._set_ttl([f"used/{_id(reference)}", *_part_keys(reference)], ttl, timeout)
 
     def discard(self, reference: object, *, timeout: float | None) -> None:
-        """Removes a large value's parts. Does nothing if the argument is not a reference. A ``new/`` note
-        stays, because its writer still has to rename it."""
+        """Removes a large value's parts. Does nothing if the argument is not a reference. If the value's
+        ownership record is still under ``new/``, it stays, because the writer has yet to rename it."""
         if is_reference(reference):
             call_each(
                 self._client, CONCURRENT_PARTS, self._map.remove, zip(_part_keys(reference)), timeout=timeout
@@ -190,8 +196,8 @@ class Parts:
         return [(_REFERENCE_PREFIX + str(key).partition("/")[2].encode(), note) for key, note in entries]
 
     def _is_used(self, reference: bytes, owner: Owner, timeout: float | None) -> bool:
-        """Whether the owning entry or message still holds the reference. If ``owner`` names a queue but no
-        task, adds the id of the task that was found."""
+        """Whether the entry or message that ``owner`` identifies still holds the reference. If ``owner``
+        names only a queue, searches that queue, and stores the matching task's id in ``owner``."""
         if "map" in owner:
             entry = self._client.map(owner["map"]).entry(owner["key"], timeout=timeout)
             return entry is not None and entry.value == reference
@@ -205,8 +211,8 @@ class Parts:
         return False
 
     def discard_unused(self, is_suspect: Callable[[Owner], object], *, timeout: float | None) -> None:
-        """Checks the owners that ``is_suspect`` selects, and removes the parts of values that they no longer
-        refer to."""
+        """Removes the parts of each large value whose entry or message no longer refers to it. Checks only
+        the values for whose owner ``is_suspect`` returns true."""
         try:
             notes = self._list_notes("used", timeout)
         # A user who stores no large values needs no permission for the map of parts.
@@ -217,7 +223,8 @@ class Parts:
                 self.discard(reference, timeout=timeout)
 
     def sweep(self) -> None:
-        """Removes all values without an owner, unless another process has just started a sweep."""
+        """Removes all large values that no entry or message refers to. Does nothing if another process has
+        just started a sweep."""
         timeout, notes = chores.TIMEOUT_S, self._map
         if not any(notes.count(prefix=prefix, timeout=timeout) for prefix in ("new/", "used/")):
             return
@@ -231,7 +238,7 @@ class Parts:
 
 @cache
 def parts_of(client: Client, name: str) -> Parts:
-    """Returns the process's :class:`Parts` in the sorted map of this name."""
+    """Returns this process's shared :class:`Parts` object for the sorted map called ``name``."""
     return Parts(client, name)
 
 
@@ -246,8 +253,8 @@ class LargeMap:
     def prepare_value(
         self, key: Any, value: Any, ttl: float | None, *, timeout: float | None
     ) -> AbstractContextManager[Any]:
-        """Yields what the block should put under ``key``: the value itself, or a reference if it is large;
-        see ``Parts.stored``."""
+        """Returns a context manager that yields the value to store under ``key``. That is ``value`` itself,
+        or a reference to its parts if it is large; see ``Parts.store_for_owner``."""
         self.parts.sweeper.start()
         if not is_large(value):
             return nullcontext(value)
@@ -272,7 +279,7 @@ class LargeMap:
         return self.resolve(key, self.map.get(key, timeout=timeout), timeout=timeout)
 
     def get_many(self, keys: Collection[Any], *, timeout: float | None) -> dict[Any, Any]:
-        """Returns the values of those keys that have one."""
+        """Returns the values by key. Missing keys are left out."""
         return self.resolve_all(self.map.get_many(keys, timeout=timeout), timeout=timeout)
 
     def resolve_all(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
@@ -299,6 +306,6 @@ class LargeMap:
         return self.map.set_ttl(key, ttl, timeout=timeout)
 
     def discard_replaced(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
-        """Removes the parts of old values, after these keys were changed directly in the underlying map. None
-        means all keys."""
+        """Removes the parts of large values that were overwritten or removed directly in the underlying map.
+        Checks only ``keys``, or all keys if ``keys`` is None."""
         self.parts.discard_unused(lambda owner: keys is None or owner["key"] in keys, timeout=timeout)

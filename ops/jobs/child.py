@@ -22,9 +22,9 @@ GRACE_S: Final = 5.0
 class Child:
     """A running command. Its parent is the holder, the process that holds the lock or leadership.
 
-    With a controlling terminal it runs in the process group of the front (the process that the user started),
-    so that Ctrl-C, Ctrl-Z, ``fg`` and pagers work as usual. Otherwise it has its own group, and signals go to
-    the whole group, so that the children of a shell end, too.
+    If there is a controlling terminal, the command joins the process group of the front process, which the
+    user started. Ctrl-C, Ctrl-Z, ``fg`` and pagers then work as usual. Without a terminal, the command gets
+    its own process group. Signals go to that whole group, so that they also reach the children of a shell.
     """
 
     def __init__(self, process: subprocess.Popen[bytes], front: Front) -> None:
@@ -33,7 +33,8 @@ class Child:
         self._target: Final = process.pid if front.has_terminal else -process.pid
         self._known_pids: Final = {self._target}
         self.code: int | None = None
-        """The exit code after the command has ended by itself, or 128 plus the signal that killed it."""
+        """The command's exit code, or 128 plus the number of the signal that killed it. None while it runs,
+        or if the wait for it was cancelled."""
         self.is_killed = False
         """Whether a signal has killed the command."""
 
@@ -66,9 +67,10 @@ class Child:
     async def wait(self, *, grace_s: float, tell_stuck: Callable[[str], None]) -> int:
         """Waits for the command and returns its exit code.
 
-        Then it stops the processes that the command left in its session: TERM, and KILL after ``grace_s``.
-        When cancelled, it stops the command the same way. It returns when all of them have ended, and calls
-        ``tell_stuck`` with a description of any processes that cannot be stopped.
+        Before it returns, this method stops any processes that the command left in its session. It sends
+        TERM, and KILL after ``grace_s``. If the wait is cancelled, it stops the command in the same way. It
+        returns only when all these processes have ended. If some cannot be stopped, it calls ``tell_stuck``
+        with a description of them.
         """
         try:
             with trio.open_signal_receiver(signal.SIGCHLD) as sigchld_signals:
@@ -82,8 +84,8 @@ class Child:
         return self.code
 
     def forward_signal(self, forwarded: ForwardedSignal) -> None:
-        """Forwards a signal from the front process to the command, unless the terminal has already sent it to
-        both."""
+        """Forwards a signal from the front process to the command. Skips a signal that the terminal sent,
+        because the command has already received it."""
         if self._front.has_terminal and forwarded.by_terminal:
             if forwarded.number in STOP_SIGNALS:
                 self._front.undo_stop(forwarded.number)
@@ -99,9 +101,9 @@ class Child:
             notice(f"cannot pass on {name}: the command runs as another user, and keeps running")
 
     def _poll(self, *, follow_stops: bool = False) -> int | None:
-        """Returns the command's exit code, or None while it runs. Also reaps its orphans. With
-        ``follow_stops``, stops and continues the front process together with the command, because that is the
-        process that the shell watches."""
+        """Returns the command's exit code, or None while it runs. Also reaps the command's orphaned children.
+        With ``follow_stops``, stops the front process when the command stops, and continues it when the
+        command continues. The shell watches only the front process."""
         status = reap(os.WUNTRACED | os.WCONTINUED if follow_stops else 0).get(self._process.pid)
         if status is not None:
             if os.WIFCONTINUED(status):

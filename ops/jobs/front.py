@@ -3,10 +3,10 @@
 The front is the process that the user started: shells, systemd and containers see and signal it. It waits,
 and passes signals on.
 
-The holder is its child. It holds the lock or leadership and runs the command. It receives signals only from
-the front, so no signal ends it while the command runs. When Ctrl-Z stops the command, the holder keeps the
-lock and stops the front, so that the shell shows its prompt. If one of the two is killed, the other stops the
-command.
+The holder is the front's child process. It holds the lock or leadership and runs the command. It receives
+signals only as messages from the front, so no signal ends it while the command runs. When Ctrl-Z stops the
+command, the holder keeps the lock and stops the front, so that the shell shows its prompt. If either the
+front or the holder is killed, the other one stops the command.
 """
 
 from __future__ import annotations
@@ -51,12 +51,14 @@ _NOT_FORWARDED: Final = {
     signal.SIGURG,
 }
 _TERMINAL_BIT: Final = 128
-"""Added to a signal's number if the terminal sent it."""
+"""A flag bit in the byte that forwards a signal's number to the holder process. It is set if the terminal
+sent the signal."""
 STOP_SIGNALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 _TERMINAL_SIGNALS: Final = (*STOP_SIGNALS, signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 """Signals that a terminal sends to its whole foreground group."""
 _IGNORED_BY_DEFAULT: Final = {signal.SIGCHLD, signal.SIGCONT, signal.SIGWINCH}
-"""Signals that POSIX lets a system discard unless they have a handler, even while they are blocked."""
+"""Signals that are ignored by default. POSIX lets a system discard them even while they are blocked, unless
+they have a handler."""
 _TARGET: Final = Struct("i")
 
 
@@ -81,11 +83,12 @@ class Front:
     orders: int
     """The file descriptor of the pipe through which the front process forwards its signals."""
     announced: mmap
-    """Shared memory with the command's process id, or the negative id of its group; 0 before it starts."""
+    """Shared memory through which the front process learns what to signal. It holds the command's process id,
+    or its process group id negated. It is 0 until the command starts."""
 
     def announce(self, target: int) -> None:
-        """Tells the front process which process or group to stop if the holder is killed. Only on Linux can
-        the front find that out by itself."""
+        """Tells the front process which process or process group to stop if the holder process is killed.
+        Outside Linux, the front process cannot find that out by itself."""
         _TARGET.pack_into(self.announced, 0, target)
 
     async def receive_signals(self) -> AsyncIterator[ForwardedSignal]:
@@ -96,17 +99,18 @@ class Front:
                     yield ForwardedSignal(byte % _TERMINAL_BIT, byte >= _TERMINAL_BIT)
 
     def stop(self) -> bool:
-        """Stops the front process, so that the shell shows its prompt. Returns False, without stopping it, if
-        no shell could continue it."""
+        """Stops the front process with SIGSTOP, so that the shell shows its prompt. If there is no shell with
+        job control that could resume the process, does nothing and returns False."""
         if not has_job_control(self.pid):
             return False
         os.kill(self.pid, signal.SIGSTOP)
         return True
 
     def undo_stop(self, number: int) -> None:
-        """Continues the process group after the terminal stopped it with the signal ``number``, if no shell
-        can do that. The kernel ignores stop signals in an orphaned process group, but this group is not
-        orphaned, because the holder is in another group."""
+        """Resumes the process group after the terminal has stopped it with the signal ``number``. Does
+        nothing if a shell with job control can resume it. Without such a shell, the kernel would normally
+        treat the group as orphaned and ignore the signal. But this group does not count as orphaned, because
+        the command's parent is in another group."""
         if has_job_control(self.pid):
             return
         if number != signal.SIGTSTP:  # A process tried to use a terminal that is gone.
@@ -115,8 +119,8 @@ class Front:
 
 
 def has_terminal() -> bool:
-    """Whether this process has a controlling terminal, even if its standard streams are redirected: ``ssh``
-    and ``sudo`` use it to ask for passwords."""
+    """Whether this process has a controlling terminal, even if its standard streams are redirected. Commands
+    such as ``ssh`` and ``sudo`` use that terminal to ask for passwords."""
     try:
         os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
     except OSError:
@@ -125,11 +129,11 @@ def has_terminal() -> bool:
 
 
 def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float) -> int:
-    """Runs ``hold`` in a child process, the holder, and returns the exit code. This process becomes the
-    front.
+    """Forks a child process, the holder, which runs ``hold``. This process becomes the front, which forwards
+    signals to the holder. Returns the holder's exit code.
 
-    If the holder is killed, its command gets TERM, and KILL after ``grace_s``. ``held`` is for messages, such
-    as "the lock x".
+    If the holder is killed, its command gets TERM, and KILL after ``grace_s``. ``held`` names the lock or
+    leadership in messages, as in "the lock x".
     """
     is_on_terminal = has_terminal()
     forwarded_signals = exclude_ignored(signal.valid_signals() - _NOT_FORWARDED)
@@ -198,8 +202,8 @@ def _forward_signals(holder: int, awaited_signals: set[signal.Signals], pipe_fd:
 
 
 def _end_by_interrupt() -> None:
-    """Kills this process with SIGINT. After a normal exit, a shell would continue a loop that runs this
-    command."""
+    """Kills this process with SIGINT, so that the shell sees the interrupt. If this process exited normally,
+    a shell loop around it would continue."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     os.kill(os.getpid(), signal.SIGINT)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})

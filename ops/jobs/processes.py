@@ -40,8 +40,8 @@ def end_with_parent() -> None:
 
 
 def reap(flags: int = 0) -> dict[int, int]:
-    """Reaps the children that have ended, and returns their wait statuses by process id. ``flags`` of
-    ``waitpid`` add the children that have stopped or continued."""
+    """Reaps the children that have ended, and returns their wait statuses by process id. ``flags`` go to
+    ``waitpid``; use them to include children that have stopped or continued."""
     statuses: dict[int, int] = {}
     with suppress(ChildProcessError):
         while (pid_and_status := os.waitpid(-1, os.WNOHANG | flags))[0]:
@@ -53,10 +53,11 @@ def find_descendants(session: int, known_pids: set[int]) -> set[int]:
     """Returns the pids of this process's running descendants in ``session``. Daemons are not among them: they
     have their own session.
 
-    Only Linux lets a process adopt orphans. Elsewhere the search begins at ``known_pids``: process ids, and
-    negative ids of process groups. It adds its results to ``known_pids``, to find them again as orphans.
+    Only Linux lets a process adopt orphans. On other systems, the search starts from ``known_pids``, which
+    holds process ids and negated process group ids. The search adds its results to ``known_pids``, so that it
+    still finds them after their parents exit.
 
-    Without a usable list of processes, returns those of ``known_pids`` that exist.
+    If the system's processes cannot be listed, returns the members of ``known_pids`` that still exist.
     """
     with suppress(OSError, subprocess.CalledProcessError):
         if sys.platform != "linux":
@@ -101,8 +102,8 @@ def _descendants_from_proc(session: int) -> set[int]:
 
 
 def has_job_control(pid: int) -> bool:
-    """Whether a shell can continue ``pid`` with ``fg``: an ancestor in the same session has another process
-    group. Otherwise Ctrl-Z must not stop anything."""
+    """Whether a shell can resume ``pid`` with ``fg``. That is the case if an ancestor is in the same session
+    but in another process group. If there is no such shell, Ctrl-Z must not stop anything."""
     if sys.platform != "linux":
         return True
     process = first = _read_proc_stat(pid)
@@ -145,7 +146,8 @@ def _exists(target: int) -> bool:
 def terminate_processes(
     find: Callable[[], set[int]], grace_s: float, report: Callable[[str], None]
 ) -> Iterator[float]:
-    """Sends TERM to the processes that ``find`` returns, and KILL to those it returns after ``grace_s``.
+    """Sends TERM to the processes that ``find`` returns. After ``grace_s`` seconds, sends KILL to any that
+    remain.
 
     Yields the time to pause before the next check, until no process is left. Calls ``report`` once about
     processes that cannot be stopped, with the reason.

@@ -1,4 +1,4 @@
-"""Reconciles ``Backup`` resources: runs a Kubernetes job for each, which saves the backup."""
+"""Reconciles ``Backup`` resources. For each resource, it runs a Kubernetes job that saves the backup."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ async def reconcile_backup(api: Api, clusters: ClusterReconciler, resource: Obje
 
 
 async def _update_claim(api: Api, claim: Object, desired: Object) -> list[Condition]:
-    """Protects and enlarges a claim that the controller has created. Returns a condition if Kubernetes
-    refuses the size."""
+    """Updates a volume claim that the controller has created: protects it from pruning by Argo CD, and
+    enlarges it if needed. Returns a failed condition if Kubernetes refuses the new size."""
     if labels_of(claim).get("app.kubernetes.io/name") != "quorate":
         return []  # An administrator created this claim.
     if changes := no_prune_patch(claim):
@@ -129,7 +129,8 @@ async def _scheduled_condition(api: Api, cron_job: Object) -> Condition:
 
 
 async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
-    """Describes the latest failed job that was created since a time; empty if there is none."""
+    """Describes the most recent failed job of ``cron_job`` that was created at or after ``since``. Returns an
+    empty string if there is none."""
     # Filter by label, since all the jobs of the namespace might not fit in memory. Kubernetes gives a job the
     # labels of its pod.
     path = path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"])

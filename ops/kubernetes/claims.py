@@ -1,7 +1,8 @@
 """Protects volume claims from pruning, and compares their sizes.
 
-Claims have no owner, so that they outlive their cluster. Argo CD treats an object without an owner as its own
-if its instance label has the application's name, and deletes it because it is not in Git.
+Claims have no owner reference, so that they outlive their cluster. But Argo CD takes over any ownerless
+object whose instance label matches the name of an Argo CD application. It then deletes the object, because
+the object is not in Git.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Talks to the nodes of a cluster in Kubernetes, as an administrator with a node's certificate."""
+"""Connects to the nodes of a cluster in Kubernetes. It authenticates with a node's certificate, which grants
+administrator rights."""
 
 from __future__ import annotations
 
@@ -59,9 +60,9 @@ async def retry_until_done(
 
 
 async def remove_member(client: Client, name: str) -> bool:
-    """Asks the cluster to remove a pod's nodes, unless their removal is already in progress. Returns whether
-    all are gone; call this again until they are. Raises Failure if the cluster refuses, for example while
-    another node is down.
+    """Asks the cluster to remove the nodes of the pod ``name``, unless their removal is already in progress.
+    Returns True once all of them are gone; call it repeatedly until then. Raises Failure if the cluster
+    refuses, for example while another node is down.
     """
     cluster: Cluster = await administer(client, "cluster")
     pod_nodes = {node["name"]: node for node in cluster["nodes"] if host_of_node(node["name"]) == name}

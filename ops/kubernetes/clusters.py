@@ -45,9 +45,9 @@ class ClusterReconciler:
     def __init__(
         self, api: Api, home: str, image: str, tls: Tls, addresses: Callable[[Object], Sequence[str]]
     ) -> None:
-        """``home``: the controller's own namespace. ``image``: the default container image. ``tls``: the
-        controller's certificate, for clusters with TLS. ``addresses``: returns a cluster's client
-        addresses."""
+        """``home`` is the controller's own namespace. ``image`` is the default container image. ``tls`` is
+        the controller's certificate, for clusters with TLS. ``addresses`` is a function that returns a
+        cluster's client addresses."""
         self._api: Final = api
         self._home_namespace: Final = home
         self._image: Final = image
@@ -60,15 +60,17 @@ class ClusterReconciler:
         return ClusterObjects(cluster, self._image, self._home_namespace)
 
     def open_client(self, cluster: Object) -> AbstractAsyncContextManager[Client]:
-        """Returns a context manager that yields a client connected to the cluster; see :func:`reached`."""
+        """Returns a context manager that yields a client connected to the cluster; see
+        :func:`connect_to_cluster`."""
         tls_secret = (cluster["spec"].get("tls") or {}).get("secretName")
         return connect_to_cluster(self._addresses(cluster), self._tls if tls_secret else None)
 
     async def look(self, cluster: Object) -> Outcome:
-        """Takes the next step toward the state that the resource specifies, and returns its status.
-        Idempotent."""
+        """Reconciles the cluster once: takes the next step toward the state that the resource specifies.
+        Returns the resource's new status. Idempotent."""
         if cluster["metadata"].get("deletionTimestamp"):
-            return Outcome([Condition("Ready", False, "Deleted")])  # Kubernetes deletes what it owns.
+            # Kubernetes deletes the cluster's objects.
+            return Outcome([Condition("Ready", False, "Deleted")])
         metadata = cluster["metadata"]
         path = path_of("apps/v1", "statefulsets", metadata["namespace"], metadata["name"])
         stateful_set = await find_owned(self._api, cluster, path)
@@ -92,8 +94,8 @@ class ClusterReconciler:
         return Outcome([*outcome.conditions, deleting], outcome.fields, IN_PROGRESS_RESYNC_S)
 
     async def _find_bootstrap_problem(self, cluster: Object) -> str:
-        """Returns why the first pods would fail to bootstrap the cluster, worded as in the Helm chart.
-        Returns an empty string if they can bootstrap it, or do not need to."""
+        """Checks whether the first pods can bootstrap the cluster. If they cannot, returns the same error
+        message as the Helm chart. Returns an empty string if they can, or if no bootstrap is needed."""
         spec, metadata = cluster["spec"], cluster["metadata"]
         copies, founders = (spec.get("settings") or {}).get("replicas", 1), initial_member_count(spec)
         if copies <= founders or spec.get("restore"):
@@ -110,10 +112,11 @@ class ClusterReconciler:
     async def _reconcile_on_volumes(
         self, cluster: Object, stateful_set: Object | None, previous: int
     ) -> tuple[Outcome, bool]:
-        """Reconciles a cluster of Raft nodes on volumes. If there is no stateful set yet, ``previous`` is the
-        size of the cluster on the existing volumes, or 0. Returns the outcome, and whether a node answers."""
+        """Reconciles a cluster of Raft nodes on volumes. ``previous`` is nonzero only if the stateful set is
+        missing but volumes of an earlier cluster exist; it is that cluster's number of pods. Returns the
+        outcome, and whether any node answers."""
         name, desired_replicas = cluster["metadata"]["name"], replicas_of(cluster["spec"])
-        # A cluster that begins with a backup has one node at first, and then grows.
+        # A cluster that is restored from a backup starts with one node, and then grows.
         replicas, waits_for = previous or (1 if cluster["spec"].get("restore") else desired_replicas), ""
         description, no_answer_reason = None, ""
         if stateful_set is not None:
@@ -142,8 +145,9 @@ class ClusterReconciler:
         )
 
     async def _check_restore(self, cluster: Object, *, is_adopted: bool) -> list[Condition]:
-        """Records which backup the cluster begins with. Returns a condition if ``restore`` names another one,
-        or if the cluster has adopted existing volumes instead."""
+        """Records in the cluster's config map which backup the cluster was restored from. Returns a failed
+        condition if the spec's ``restore`` field was not applied. That happens if the field names a different
+        backup, or if the cluster has adopted existing volumes."""
         metadata, restore = cluster["metadata"], cluster["spec"].get("restore")
         requested_backup = f"{restore['claimName']}/{restore.get('file', '')}" if restore else ""
         path = path_of("v1", "configmaps", metadata["namespace"], f"{metadata['name']}-founding")
@@ -188,9 +192,9 @@ class ClusterReconciler:
         ), not no_answer_reason
 
     async def _apply(self, cluster: Object, replicas: int, *, is_founded: bool = False) -> None:
-        """Applies all the cluster's Kubernetes objects. With ``is_founded``, also records before the pods
-        start that the cluster already exists, so that a pod with an empty volume joins it instead of
-        bootstrapping."""
+        """Applies all the cluster's Kubernetes objects. With ``is_founded``, also marks the cluster as
+        already bootstrapped, before any pod starts. A pod with an empty volume then joins the cluster instead
+        of bootstrapping a new one."""
         founding = "ConfigMap", f"{cluster['metadata']['name']}-founding"
         for desired in self.objects(cluster).all(replicas):
             try:
@@ -204,8 +208,8 @@ class ClusterReconciler:
                 await patch_if_unchanged(self._api, applied, {"data": {FOUNDED_KEY: "true"}})
 
     async def _fetch_database_status(self, cluster: Object) -> tuple[Database | None, str]:
-        """Returns the active process's view of its database and an empty string, or None and the reason why
-        no process answers."""
+        """Asks the active process for the status of its database. Returns (status, "") on success, or (None,
+        reason) if no process answers."""
         try:
             async with self.open_client(cluster) as client:
                 with trio.move_on_after(ANSWER_TIMEOUT_S):
@@ -219,8 +223,8 @@ class ClusterReconciler:
         )
 
     async def _fetch_description(self, cluster: Object) -> tuple[Cluster | None, str]:
-        """Returns the cluster's description of itself and an empty string, or None and the reason why no node
-        answers."""
+        """Asks a node for the cluster's description. Returns (description, "") on success, or (None, reason)
+        if no node answers."""
         try:
             async with self.open_client(cluster) as client:
                 return await administer(client, "cluster"), ""
@@ -235,8 +239,8 @@ class ClusterReconciler:
         waits_for: str,
         no_answer_reason: str,
     ) -> Outcome:
-        """Builds the ``Ready`` and ``Scaling`` conditions and the status fields. The last argument says why
-        no node answers, and is empty if a node does."""
+        """Builds the ``Ready`` and ``Scaling`` conditions and the status fields. ``no_answer_reason`` says
+        why no node answers. It is empty if a node has answered."""
         desired_replicas = replicas_of(cluster["spec"])
         status = (stateful_set or {}).get("status") or {}
         ready = status.get("readyReplicas", 0)

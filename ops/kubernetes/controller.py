@@ -40,7 +40,7 @@ _MANAGED_SELECTOR: Final = "app.kubernetes.io/managed-by=quorate"
 
 
 def service_addresses(cluster: Object) -> list[str]:
-    """Returns the address of a cluster's client service, as a list."""
+    """Returns a list with one address: that of the cluster's client service."""
     metadata = cluster["metadata"]
     return [f"{metadata['name']}.{metadata['namespace']}.svc:7400"]
 
@@ -58,9 +58,9 @@ class Controller:
         everywhere: bool = False,
         addresses: Callable[[Object], Sequence[str]] = service_addresses,
     ) -> None:
-        """``image``: the default container image. ``tls``: the controller's certificate. ``everywhere``:
-        whether to reconcile resources in all namespaces. ``addresses``: returns a cluster's client
-        addresses."""
+        """``image`` is the default container image. ``tls`` is the controller's certificate. With
+        ``everywhere``, the controller reconciles resources in all namespaces. ``addresses`` is a function
+        that returns a cluster's client addresses."""
         self._api: Final = api
         self._scope: Final = "" if everywhere else namespace
         clusters = ClusterReconciler(api, namespace, image, tls, addresses)
@@ -178,7 +178,8 @@ class Controller:
 
 
 def _cluster_of(resource: Object) -> Key:
-    """The key of the cluster that a resource names. Its parts are empty if there is none."""
+    """Returns (namespace, name) of the cluster that a resource refers to. A missing part is an empty
+    string."""
     metadata, spec = resource.get("metadata") or {}, resource.get("spec") or {}
     return metadata.get("namespace", ""), spec.get("cluster", "")
 

@@ -1,8 +1,8 @@
 """Process 1 of a node's container. It kills a node that does not stop in time.
 
-A pod has one grace period, which must be long enough for its node to leave the cluster. The kubelet runs no
-liveness probe during that period, and no process in a container can kill process 1. So the node runs as a
-child.
+A pod has a single grace period, which must be long enough for its node to leave the cluster. The kubelet runs
+no liveness probe during that period, so a hung node would stay for all of it. No process in a container can
+kill process 1. So the node runs as a child of process 1, which can kill it.
 """
 
 from __future__ import annotations
@@ -17,13 +17,14 @@ from typing import Final
 from quorate.ops.cli.exits import notice
 
 STOP_TIMEOUT_S: Final = 30
-"""Seconds that a node may take to stop before it is killed. A node that leaves its cluster has already left
-by the time it gets the signal."""
+"""Seconds that a node may take to stop before it is killed. This excludes the time to leave the cluster,
+because a node leaves before it gets the stop signal."""
 _STOP_SIGNALS: Final = frozenset((signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT))
 
 
 def continue_as_child() -> None:
-    """In process 1, forks and returns only in the child. Call it before any thread starts."""
+    """If this is process 1, forks and returns only in the child, while the parent supervises it. Otherwise
+    does nothing. Call this before any thread starts."""
     if os.getpid() != 1:
         return
     # Block these signals before the fork, so that the parent misses none of them.

@@ -30,8 +30,9 @@ class Lease:
         self._name: Final = name
         self._holder: Final = holder
         self._seen_version = ""
-        """The last resource version of the lease that was seen; ``_seen_at`` is when it first appeared. The
-        timestamp in the lease is ignored, because clocks may differ."""
+        """The most recent resource version of the lease that this controller has seen. ``_seen_at`` is the
+        local time at which it first saw that version. The lease's own timestamp is ignored, because clocks
+        may differ."""
         self._seen_at = -float("inf")
 
     async def hold(self, work: Callable[[], Awaitable[None]]) -> None:

@@ -1,7 +1,8 @@
 """The pod's preStop hook: if a scale-down removes the pod, its node leaves the cluster first.
 
-If the pod is wanted again meanwhile, it stops without waiting, and the pod that replaces it cancels the
-removal. That also works if the first pod was killed, or the cluster had no quorum when it stopped.
+If the stateful set is scaled back up in the meantime, the pod stops without waiting. Its replacement pod then
+cancels the node's removal. That also works if the old pod was killed, or if the cluster had no quorum when
+the old pod stopped.
 """
 
 from __future__ import annotations
@@ -35,8 +36,9 @@ joins again."""
 
 
 def is_scaled_away(stateful_set: Object | None, ordinal: int) -> bool:
-    """Whether a scale-down removes the pod with this ordinal permanently. A stateful set that is deleted, or
-    scaled to 0, keeps its nodes: their volumes remain, and the cluster continues when they return."""
+    """Whether a scale-down removes the pod with this ordinal permanently. That is not the case if the
+    stateful set is deleted or scaled to 0. The volumes then remain, and the cluster resumes when the pods
+    return."""
     if stateful_set is None or stateful_set["metadata"].get("deletionTimestamp"):
         return False
     return 0 < int(stateful_set["spec"]["replicas"]) <= ordinal
@@ -101,8 +103,9 @@ def explain_pending_removal(cluster: Cluster, name: str) -> str:
 
 
 async def cancel_removal(place: PodIdentity, client_port: int, tls: Tls | None) -> None:
-    """Cancels a removal that an earlier pod of this name has begun, since a pod that starts is meant to be a
-    member. If the pod is scaled away meanwhile, :func:`leave` asks for the removal again."""
+    """Cancels this node's removal from the cluster, if an earlier pod of the same name has requested it. A
+    pod that has been started is meant to be a member. If the pod is scaled away in the meantime,
+    :func:`leave` requests the removal again."""
 
     async def step(client: Client) -> bool:
         cluster: Cluster = await administer(client, "cluster")

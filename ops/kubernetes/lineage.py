@@ -1,7 +1,8 @@
 """Determines which cluster a volume belongs to, so that the pods of a stateful set never serve two clusters.
 
-Claims outlive their release, and a later cluster of the same name mounts them. So the first pod that serves
-records its cluster in the config map ``NAME-founding``, and pods refuse the volumes of any other cluster.
+Volume claims outlive their Helm release, so a later cluster of the same name may mount old volumes. To detect
+that, the first running pod writes its cluster's identity to the config map ``NAME-founding``. A pod refuses
+to start on a volume of any other cluster.
 """
 
 from __future__ import annotations
@@ -18,15 +19,15 @@ from quorate.shards.storage.store.small_file import read_small_file
 CLUSTER_KEY: Final = "cluster"
 """The config map key for the cluster's id."""
 FOUNDERS_KEY: Final = "founders"
-"""The config map key for a digest of the initial members' store ids. It identifies the cluster for those
-members, whose files do not contain the cluster's id."""
+"""The config map key for a digest of the initial members' store ids. The initial members identify their
+cluster by this digest, because their files do not contain the cluster's id."""
 _REBUILT: Final = "none"
 """The value under ``FOUNDERS_KEY`` for a restored or recovered cluster, which has no initial members."""
 
 
 def read_lineage(data: Path) -> dict[str, str]:
-    """Reads from a member's data directory which cluster it belongs to. The result has the same keys as the
-    config map."""
+    """Reads the identity of a node's cluster from the node's data directory. The result has the same keys as
+    the config map ``NAME-founding``."""
     if admission_file := read_small_file(data / "admission"):
         admission = decode_admission(bytes.fromhex(admission_file["admission"]))
         lineage = {CLUSTER_KEY: admission.cluster_id.hex()}
@@ -41,7 +42,9 @@ def read_lineage(data: Path) -> dict[str, str]:
 
 
 def may_serve(lineage: Mapping[str, str], recorded: Mapping[str, str]) -> bool:
-    """Whether a volume belongs to the recorded cluster, or that cluster was recovered on it."""
+    """Whether a pod may use a volume. ``lineage`` identifies the volume's cluster, and ``recorded``
+    identifies the cluster in the config map. They must be the same cluster, or the volume's cluster must have
+    been recovered from the recorded one."""
     if lineage.get(FOUNDERS_KEY) == _REBUILT:
         volume_cluster_id, recorded_cluster_id = (
             lineage[CLUSTER_KEY],

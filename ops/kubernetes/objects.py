@@ -1,7 +1,7 @@
-"""Builds the Kubernetes objects of a cluster, matching those of the Helm chart in
+"""Builds the Kubernetes objects of a cluster. They match the objects of the Helm chart in
 ``ops/deploy/helm/quorate``.
 
-``tests/unit/ops/test_deploy_helm.py`` compares the two.
+``tests/unit/ops/test_deploy_helm.py`` checks that they match.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ VERSION: Final = f"{GROUP}/v1alpha1"
 PORTS: Final = {"client": 7400, "peer": 7500, "admin": 7600, "health": 7700}
 TLS_FOLDER: Final = "/etc/quorate/tls"
 SCHEMA_ANNOTATION: Final = f"{GROUP}/database-schema"
-"""The annotation that records the database schema of a cluster whose data is in a database. A cluster on
-volumes does not have it."""
+"""The annotation that records in which database schema a cluster keeps its data. A cluster that keeps its
+data on volumes lacks this annotation."""
 _DATABASE_FOLDER: Final = "/etc/quorate/database"
 _DNS_CACHE_S: Final = 30
 """Seconds for which Kubernetes DNS usually caches the addresses of a service."""
@@ -33,8 +33,8 @@ EVICTION_POLICY: Final = "unhealthyPodEvictionPolicy"
 _BACKUP_DEADLINE_S: Final = 43_200
 """A backup job is aborted after this many seconds, since a hung job would block all later backups."""
 _CLAIMS_MIN: Final = 16
-"""The nodes' RBAC role grants access to at least this many claims by name, since `kubectl scale` does not
-update the role."""
+"""The minimum number of volume claims that the nodes' RBAC role lists by name. The spare names allow for
+`kubectl scale`, which does not update the role."""
 _PLURALS: Final = {
     "ConfigMap": "configmaps",
     "CronJob": "cronjobs",
@@ -81,7 +81,8 @@ def selector(name: str) -> dict[str, str]:
 
 
 def schema_of(spec: Object) -> str:
-    """The schema with the data of a ``Cluster`` resource; empty if the data is on volumes."""
+    """Returns the database schema that holds the data of a ``Cluster`` resource, or an empty string if the
+    data is on volumes."""
     return spec["database"].get("schema", DEFAULT_SCHEMA) if spec.get("database") else ""
 
 
@@ -103,8 +104,8 @@ class ClusterObjects:
     """Makes the objects of a ``Cluster`` resource."""
 
     def __init__(self, cluster: Object, image: str, home: str = "") -> None:
-        """``image``: the default container image. ``home``: the controller's namespace; by default the
-        cluster's."""
+        """``image`` is the default container image. ``home`` is the controller's namespace, and defaults to
+        the cluster's namespace."""
         self.name: Final[str] = cluster["metadata"]["name"]
         self.namespace: Final[str] = cluster["metadata"]["namespace"]
         self._owners: Final = owner_references(cluster)
@@ -240,8 +241,9 @@ class ClusterObjects:
         )
 
     def _policy_ports(self, *names: str) -> list[Object]:
-        """Returns the ports to open in a network policy. The ranges cover the maximum number of processes,
-        because a surplus process still needs its port while it leaves the cluster."""
+        """Returns the ports to open in a network policy. Each port range covers the maximum number of
+        processes in a pod, not just the current number. A process that is being removed still needs its port
+        while it leaves the cluster."""
         if self._database:
             return [{"port": one} for one in names if one in self._ports]
         return [{"port": PORTS[one], "endPort": PORTS[one] + PROCESSES_MAX - 1} for one in names]
@@ -300,8 +302,8 @@ class ClusterObjects:
         )
 
     def _should_restore(self, replicas: int) -> bool:
-        """Whether the pod restores a backup at startup. Only a lone first node does: other nodes could not
-        mount the backup's volume, and join later."""
+        """Whether the pod restores a backup at startup. That happens only while the cluster has a single pod,
+        because further pods could not mount the backup's volume. They join the cluster later."""
         return replicas == 1 and bool(self._spec.get("restore"))
 
     def _node_container(self, *, restores: bool) -> Object:
@@ -347,8 +349,8 @@ class ClusterObjects:
             ],
             [{"name": DATABASE_VARIABLE, "valueFrom": url}],
         )
-        # A rolling update or a drain stops the next pod once this one is ready. DNS caches must have this
-        # pod's address by then.
+        # A rolling update or a drain stops the next pod as soon as this pod is ready. So delay readiness
+        # until DNS caches have this pod's address.
         container["readinessProbe"]["initialDelaySeconds"] = _DNS_CACHE_S
         if database.get("ca"):
             container["env"] += [
@@ -381,7 +383,7 @@ class ClusterObjects:
             "args": arguments,
             "env": [
                 {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-                # The service refuses connections while no pod is ready, so commands ask their own pod, too.
+                # The service refuses connections while no pod is ready, so list this pod's own address, too.
                 *self._environment(self._host("$(POD)")),
                 *variables,
             ],
@@ -403,8 +405,8 @@ class ClusterObjects:
         }
 
     def _environment(self, *first_hosts: str) -> list[Object]:
-        """Returns the environment variables with which ``quorate`` in a container finds the cluster: at these
-        hosts first, then through its service."""
+        """Returns the environment variables that tell the ``quorate`` command in a container how to reach the
+        cluster. The command tries ``first_hosts`` first, and then the cluster's service."""
         scheme = "quorates" if self._secret else "quorate"
         hosts = (*first_hosts, f"{self.name}.{self.namespace}.svc")
         url = f"{scheme}://" + ",".join(f"{host}:{PORTS['client']}" for host in hosts)
@@ -417,8 +419,8 @@ class ClusterObjects:
     # --- Backups --------------------------------------------------------------------------------------------
 
     def backup_objects(self, backup: Object) -> Iterator[Object]:
-        """Yields the objects of a ``Backup`` resource: a volume claim, which outlives the resource, and the
-        Job or CronJob that saves into it."""
+        """Yields the two objects of a ``Backup`` resource. The first is a volume claim, which outlives the
+        resource. The second is the Job or CronJob that saves backups to that volume."""
         spec, name = backup["spec"], backup["metadata"]["name"]
         claim = self._make_object("v1", "PersistentVolumeClaim", f"{name}-backup", spec=_claim_spec(spec))
         del claim["metadata"]["ownerReferences"]

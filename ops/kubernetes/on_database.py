@@ -39,8 +39,9 @@ def find_inapplicable_field(spec: Object) -> str:
 
 
 async def find_orphaned_data(api: Api, cluster: Object, stateful_set: Object | None) -> str:
-    """Returns an error message if the resource points away from the cluster's existing data (to another
-    schema, or between volumes and a database). Otherwise returns an empty string."""
+    """Checks that the resource still points to where the cluster's existing data is. Returns an error message
+    if it now names another schema, or has switched between volumes and a database. Otherwise returns an empty
+    string."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
     desired_schema = schema_of(cluster["spec"])
     previous = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
@@ -66,9 +67,9 @@ async def find_orphaned_data(api: Api, cluster: Object, stateful_set: Object | N
 
 
 def role_fields(database: Database | None) -> Object:
-    """Returns the status fields ``active`` and ``standbys`` from the active process's report, which is None
-    if no process answers. That process decides which standbys could take over, as it does for ``quorate
-    status``."""
+    """Returns the status fields ``active`` and ``standbys``. ``database`` is the active process's report, or
+    None if no process answers. The standbys are the processes that could take over according to that report,
+    as in ``quorate status``."""
     if database is None:
         return {"active": "", "standbys": []}
     standbys = [
@@ -80,8 +81,9 @@ def role_fields(database: Database | None) -> Object:
 
 
 def find_fault(database: Database, name: str, replicas: int) -> Condition | None:
-    """Returns a false ``Ready`` condition for a fault that remains although all pods are ready, or None. The
-    database's error texts are left in the pods' logs, since they contain parts of the database URL."""
+    """Checks for faults that pod readiness does not reveal. Returns a false ``Ready`` condition for the first
+    such fault, or None. The condition omits the database's error texts, because they contain parts of the
+    database URL."""
     active = database["name"]
     if database["lost_writes"]:
         return Condition(

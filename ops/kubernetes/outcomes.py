@@ -16,7 +16,8 @@ IN_PROGRESS_RESYNC_S: Final = 2.0
 
 
 class Condition(NamedTuple):
-    """One aspect of a resource's state. ``reason`` is a word for programs, ``message`` a text for people."""
+    """One condition in a resource's status. ``reason`` is a machine-readable word, and ``message`` is a
+    human-readable text."""
 
     type: str
     holds: bool

@@ -1,13 +1,14 @@
 """Keeps a pod from starting on a copy of its volume, and protects its claim from pruning.
 
-A file on the volume records where it last served. Two kinds of copies would harm a cluster that still runs:
+A file on the volume records the namespace and claim in which the volume was last used. Two kinds of copies
+would harm a cluster that still runs:
 
 - A copy in another namespace has that cluster's addresses, and would take the place of the original node.
 - A copy that was made while the node ran lacks votes and writes that the node acknowledged later.
 
-So a pod does start on a volume that was moved while its node was stopped, and after a whole namespace is
-restored. The second check and the protection need access to the claim, which the chart grants only with
-``protectClaims``.
+Other copies are harmless. A pod may start on a volume that was moved while its node was stopped, or that was
+restored together with its whole namespace. Detecting the second kind of copy, and protecting the claim, both
+need access to the claim, which the chart grants only with ``protectClaims``.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ from quorate.shards.logs import log
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
 _QUERY_TIMEOUT_S: Final = 3.0
-"""Seconds that a starting pod waits for the API server or for another pod. The wait is short, because a
-member must be able to start alone."""
+"""Seconds that a starting pod waits for the API server or for another pod. The wait is short, because a node
+must be able to start even if neither answers."""
 
 
 class OwnVolume:
@@ -37,7 +38,8 @@ class OwnVolume:
         self._api: Final = api
         self._namespace: Final = namespace
         self._pod: Final = place.name
-        ordinals = sorted({0, 1, place.ordinal})  # With two pods, one answers while the other restarts.
+        # List pods 0 and 1, so that one answers if the other restarts.
+        ordinals = sorted({0, 1, place.ordinal})
         self._addresses: Final = [[place.host(ordinal), peer_port] for ordinal in ordinals]
         self._is_recorded = False
         self._file: Final = data / ".kubernetes"  # Every release ignores hidden files.
@@ -45,7 +47,7 @@ class OwnVolume:
         self._founding_map_name: Final = f"{place.stateful_set}-founding"
 
     async def record(self, founding: Object) -> None:
-        """Records on the volume the namespace and claim in which it is used, and protects the claim from
+        """Writes the current namespace and claim to a file on the volume, and protects the claim from
         pruning. ``founding`` is the cluster's config map. Raises ApiError or Unreachable if a retry may
         succeed."""
         claim: Object = {}
@@ -83,7 +85,8 @@ class OwnVolume:
         return await self._find(path_of("v1", "configmaps", self._namespace, self._founding_map_name))
 
     async def refuse_copy(self, founding: Object) -> None:
-        """Raises Failure if the volume is a harmful copy, unless an administrator has accepted it."""
+        """Raises Failure if the volume is a copy that would harm a running cluster. An administrator can
+        override this in the config map ``founding``."""
         try:
             origin = await trio.to_thread.run_sync(read_small_file, self._file)
         except (SmallFileDamaged, ValueError, OSError) as error:

@@ -1,10 +1,12 @@
-"""Decides which objects belong to a resource, and keeps the controller from writing to any other.
+"""Decides which Kubernetes objects belong to a resource, and keeps the controller from writing to other
+objects.
 
 An object belongs to a resource if an owner reference has the resource's kind and name. The UID does not
 count, since a restored or recreated resource has a new one. Velero and ``kubectl delete --cascade=orphan``
-remove owner references, so an object without any belongs to the resource if it has the controller's labels.
+remove owner references. So an object without owner references also belongs to the resource, if it has the
+controller's labels.
 
-The controller deletes no object. Kubernetes deletes those whose owner is gone.
+The controller never deletes an object. Kubernetes deletes an object when its owner is gone.
 """
 
 from __future__ import annotations
@@ -21,7 +23,8 @@ _INSTANCE: Final = "app.kubernetes.io/instance"
 
 
 class Conflict(Failure):
-    """A resource needs the name of an object that belongs to something else."""
+    """A resource needs to create an object, but an object of that name already exists and belongs to
+    something else."""
 
     def __init__(self, existing: Object, resource: Object, remedy: str = "delete that object first") -> None:
         metadata = existing["metadata"]
@@ -38,11 +41,13 @@ def labels_of(manifest: Object) -> dict[str, str]:
 
 
 def belongs_to(existing: Object, resource: Object) -> bool:
-    """Whether the controller made the object for this resource, or for an earlier one of its name."""
+    """Whether the controller created the object for this resource, or for an earlier resource of the same
+    name."""
     if references := existing["metadata"].get("ownerReferences"):
         return any(_refers_to(reference, resource) for reference in references)
     labels = labels_of(existing)
-    # The clusters `shop` and `shop-nodes` both want a service `shop-nodes`. Backups share no names.
+    # Check the instance label, because two clusters can need the same object name: `shop` and `shop-nodes`
+    # both need a service `shop-nodes`. Backups have no such collisions.
     is_same_instance = resource["kind"] == "Backup" or labels.get(_INSTANCE) == resource["metadata"]["name"]
     return labels.get(MANAGED_BY) == "quorate" and is_same_instance
 
@@ -103,8 +108,8 @@ async def adopt(api: Api, resource: Object, existing: Object) -> Object:
 
 
 async def patch_if_unchanged(api: Api, existing: Object, changes: Object) -> Object:
-    """Patches an object whose owner was checked. Raises ApiError if the object has changed since it was
-    read."""
+    """Patches an object. Raises ApiError if the object has changed since ``existing`` was read, because the
+    caller's ownership check may no longer hold."""
     metadata = {**changes.get("metadata", {}), "resourceVersion": existing["metadata"]["resourceVersion"]}
     return await api.merge(path_to(existing), {**changes, "metadata": metadata})
 

@@ -33,7 +33,8 @@ def pod_template(spec: Object, metadata: Object, pod: Object) -> Object:
     """Returns the pod template of a node or a backup, with the pod settings from the cluster's ``spec``
     applied. Those settings cannot override the labels and annotations in ``metadata``."""
     labels = {**spec.get("commonLabels", {}), **spec.get("podLabels", {})}
-    labels.pop("app.kubernetes.io/name", None)  # With the selector's labels, a backup would count as a node.
+    # With this label, a backup pod would match the nodes' selector.
+    labels.pop("app.kubernetes.io/name", None)
     merged_metadata = {"labels": {**labels, **metadata["labels"]}}
     if annotations := {**spec.get("podAnnotations", {}), **metadata.get("annotations", {})}:
         merged_metadata["annotations"] = annotations
@@ -66,7 +67,8 @@ def _container(spec: Object, container: Object) -> Object:
 def spread_fields(spec: Object, labels: dict[str, str]) -> Object:
     """The fields that spread the pods with these labels over hosts and zones.
 
-    Spread constraints are not enough: the scheduler skips them all for a host without a zone label."""
+    They include an anti-affinity rule, because the scheduler ignores all spread constraints on a host without
+    a zone label."""
     pods: Object = {"labelSelector": {"matchLabels": labels}}
     term = {"topologyKey": _HOST, **pods}
     mode = spec.get("separateHosts", "preferred")
@@ -83,10 +85,11 @@ def spread_fields(spec: Object, labels: dict[str, str]) -> Object:
 
 
 def backup_affinity(spec: Object) -> Object:
-    """Returns the affinity of a backup's pod. The hosts of ``nodeSelector`` are only preferred, not required,
-    since the backup volume may be bound to another host: up to 0.9.0, backups ran on any host."""
+    """Returns the affinity of a backup's pod. The pod prefers the hosts that ``nodeSelector`` selects, but
+    does not require them. Up to release 0.9.0, backups ran on any host, so the backup volume may be bound to
+    another host."""
     affinity: Object = deepcopy(spec.get("affinity", {}))
-    affinity.pop("podAntiAffinity", None)  # Keeping the nodes apart could leave no host for a backup.
+    affinity.pop("podAntiAffinity", None)  # Anti-affinity to the nodes could leave no host for a backup.
     if labels := spec.get("nodeSelector"):
         terms = [{"key": key, "operator": "In", "values": [labels[key]]} for key in sorted(labels)]
         rules = affinity.setdefault("nodeAffinity", {})

@@ -34,5 +34,5 @@ class PodIdentity:
         return self._hosts.replace("{pod}", self.pod(ordinal)).replace("{ordinal}", str(ordinal))
 
     def other_ordinals(self, count: int) -> list[int]:
-        """The numbers of the first ``count`` pods, without this one."""
+        """Returns the ordinals of the first ``count`` pods, except this pod's ordinal."""
         return [ordinal for ordinal in range(count) if ordinal != self.ordinal]

@@ -15,7 +15,7 @@ from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
 
 FINALIZER: Final = f"{GROUP}/primitive"
-"""The finalizer with which earlier releases kept a resource until its primitive was deleted."""
+"""A finalizer that earlier releases added to each resource, to keep it until its primitive was deleted."""
 _NAMESPACE_TERMINATING: Final = "because it is being terminated"
 """Part of the error with which the API server refuses new objects in a namespace that is being deleted."""
 
@@ -43,9 +43,9 @@ async def reconcile_primitive(api: Api, clusters: ClusterReconciler, resource: O
 async def _remove_finalizer(
     api: Api, clusters: ClusterReconciler, cluster: Object | None, resource: Object
 ) -> None:
-    """Removes the finalizer that an earlier release added. With ``cluster``, first records the primitive's
-    deletion policy, which that release did not do. The patch fails with a conflict if another program has
-    changed the finalizers meanwhile."""
+    """Removes the finalizer that an earlier release added. If ``cluster`` is given, first records the
+    primitive's deletion policy, because that release did not record it. The patch fails with a conflict if
+    another program has changed the finalizers in the meantime."""
     metadata = resource["metadata"]
     if FINALIZER not in metadata.get("finalizers", ()):
         return

@@ -1,13 +1,14 @@
-"""Deletes primitives whose resources are gone, if the resources asked for that.
+"""Deletes the primitive of a deleted ``Primitive`` resource, if the resource had ``removal: Delete``.
 
 A config map of the cluster records which primitives to delete. Finalizers are not used: with them, Kubernetes
 would keep the resources and their namespace for as long as there is no controller.
 
-An entry counts only for the ``Cluster`` with the UID under which it was written: during a restore, a missing
-resource has not been deleted, just not restored yet. A primitive also stays while another resource names it.
+Each entry of the config map records the UID of the ``Cluster``, and is ignored if that UID has changed. This
+protects a restore from backup, during which a resource may be missing only because it is not restored yet. A
+primitive is also kept while another resource refers to it.
 
-If a resource is created again under its name, the new UID alone proves no deletion. Its primitive is emptied
-only if the controller has seen the previous resource's deletion.
+A resource may reappear with the same name and a new UID. That does not prove that a user deleted it. So its
+primitive is emptied only if the controller has seen the deletion of the previous resource.
 """
 
 from __future__ import annotations
@@ -59,8 +60,8 @@ class PrimitiveRemovals:
         self._api: Final = api
         self._open_client: Final = open_client
         self._locks: Final[dict[tuple[str, str], trio.Lock]] = defaultdict(trio.Lock)
-        """One lock for each cluster, since a resource may be recreated while its previous primitive is being
-        deleted."""
+        """One lock for each cluster. It keeps a recreated resource from creating its primitive while the
+        previous primitive is still being deleted."""
         self._deleted_uids: Final[set[str]] = set()
         """The UIDs of resources whose deletion the controller has seen and not yet handled."""
 
@@ -70,9 +71,9 @@ class PrimitiveRemovals:
             self._deleted_uids.add(resource["metadata"]["uid"])
 
     async def record_policy(self, cluster: Object, resource: Object) -> None:
-        """Records whether the primitive is to be deleted with its resource. Call this before the primitive is
-        created. It first deletes the primitive of an earlier resource of this name, unless the new resource
-        adopts it. Raises Failure and QuorateError."""
+        """Records whether the primitive must be deleted together with its resource. Call this before the
+        primitive is created. If an earlier resource of the same name left a primitive to delete, this method
+        deletes it first, unless the new resource adopts that primitive. Raises Failure and QuorateError."""
         async with self._locks[key_of(cluster)]:
             name, place = resource["metadata"]["name"], list(primitive_address(resource))
             recorded_entry = (await self._read_entries(cluster)).get(name)
@@ -95,8 +96,8 @@ class PrimitiveRemovals:
                 self._deleted_uids.discard(previous["uid"])
 
     async def sweep(self, cluster: Object) -> str:
-        """Deletes primitives whose resources are gone. Returns why a primitive is not deleted yet, or an
-        empty string if all are."""
+        """Deletes the primitives whose resources are gone. Returns an empty string if all of them are
+        deleted. Otherwise returns the reason why one remains."""
         async with self._locks[key_of(cluster)]:
             recorded = await self._read_entries(cluster)
             if not recorded:
@@ -119,8 +120,8 @@ class PrimitiveRemovals:
         return ""
 
     async def _list_addresses(self, cluster: Object) -> dict[str, tuple[str, str, str]]:
-        """Returns the type, namespace and name of the primitive of each of the cluster's ``Primitive``
-        resources, by resource name."""
+        """Lists the cluster's ``Primitive`` resources. Maps each resource's name to the (type, namespace,
+        name) of its primitive."""
         namespace, name = key_of(cluster)
         resource_list = await self._api.request("GET", path_of(VERSION, "primitives", namespace))
         cluster_resources = [
@@ -129,7 +130,8 @@ class PrimitiveRemovals:
         return {resource["metadata"]["name"]: primitive_address(resource) for resource in cluster_resources}
 
     async def _delete_unless_shared(self, cluster: Object, resource_name: str, entry: Object) -> None:
-        """Deletes an entry's primitive, unless a resource of another name has the same primitive."""
+        """Deletes the primitive that ``entry`` describes, unless another resource refers to the same
+        primitive."""
         type_name, namespace, name = entry["place"]
         async with self._open_client(cluster) as client:
             others = await self._list_addresses(cluster)
@@ -142,8 +144,8 @@ class PrimitiveRemovals:
                 await client.open(type_name, name, namespace=namespace).delete()
 
     async def _read_entries(self, cluster: Object) -> Mapping[str, Any]:
-        """Returns the config map's entries that were written for this ``Cluster`` UID, by resource name. A
-        config map restored from a backup is emptied and adopted."""
+        """Returns the config map's entries by resource name. Ignores entries that were written for another
+        ``Cluster`` UID. If the config map was restored from a backup, empties and adopts it."""
         config_map = await self._api.find(self._path(cluster))
         if config_map is None or not (belongs_to(config_map, cluster) or _is_unlabelled_record(config_map)):
             return {}
@@ -181,7 +183,8 @@ def _labels(cluster: Object) -> dict[str, str]:
 
 
 def _is_unlabelled_record(config_map: Object) -> bool:
-    """Whether a config map is the restored record of an earlier release, which set no labels."""
+    """Whether a config map looks like a list of primitives to delete that an earlier release wrote, and that
+    was then restored from a backup. Such a config map has neither labels nor owners."""
     if (
         config_map["metadata"].get("ownerReferences")
         or MANAGED_BY in labels_of(config_map)

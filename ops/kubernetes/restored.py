@@ -1,5 +1,5 @@
-"""Records which backup was restored onto a volume. That distinguishes a new restore request from an old one
-that was left in the Helm values."""
+"""Records which backup was restored onto a volume. With that record, a pod can tell a new restore request
+from an old request that is still in the Helm values."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ _FILE: Final = ".restored"
 
 
 def choose_backup(data: Path, backup: Path) -> Path:
-    """Returns the file to restore into a directory, and records its name there. Raises Failure."""
+    """Chooses the backup file to restore, and records the file's name in the data directory ``data``. Returns
+    the file's path. Raises Failure."""
     try:
         if not backup.exists():
             names = ", ".join(path.name for path in backups_in(backup.parent)) or "none"
@@ -40,9 +41,9 @@ def forget_backup(data: Path) -> None:
 
 
 def is_restored(data: Path, backup: Path, *, is_running: bool) -> bool:
-    """Whether the request to restore ``backup`` was already carried out on this member's directory.
-    ``is_running`` says that the cluster has served since it was installed, so backup files may have been
-    added or removed since."""
+    """Whether ``backup`` has already been restored into the node's data directory. ``is_running`` is true if
+    the cluster has served clients since it was installed. Backup files may then have been added or removed
+    since the restore."""
     if (data / "founding").exists():
         return False
     name = _restored_file(data)

@@ -1,5 +1,4 @@
-"""Decides how many pods a cluster should have now, while it scales step by step to the number in its
-resource."""
+"""Decides the next step in scaling a cluster, one pod at a time, to the size that its resource specifies."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ class ObservedState(NamedTuple):
     """The cluster's description of itself; None if no node answers."""
 
     def is_up(self, pod: str) -> bool:
-        """Whether the cluster has nodes in the pod, and reaches all of them."""
+        """Whether the pod has at least one of the cluster's nodes, and all of its nodes are connected."""
         nodes = [] if self.cluster is None else self.cluster["nodes"]
         return {node["connected"] for node in nodes if host_of_node(node["name"]) == pod} == {True}
 
@@ -32,16 +31,17 @@ class Step(NamedTuple):
 
     replicas: int
     waits_for: str = ""
-    """Why scaling cannot proceed; empty if the cluster has the desired size, or a step begins."""
+    """The reason why scaling must wait. It is empty if the cluster has the desired size, or if this step
+    changes the size."""
     remove: str = ""
     """The name of a node to remove, because its pod is gone but it is still a member; empty if there is
     none."""
 
 
 def next_step(observed: ObservedState, desired_replicas: int) -> Step:
-    """Returns the next scaling step. It adds or removes one pod at a time, and only while the cluster is
-    healthy without that pod. A pod that has not finished leaving is brought back at once on a scale-up, since
-    the cluster may need it to recover."""
+    """Returns the next scaling step. A step adds or removes one pod, and only while the rest of the cluster
+    is healthy. There is one exception: on a scale-up, a pod that has not finished leaving is brought back at
+    once. The cluster may need that pod to recover."""
     leftover_node = _find_leftover_node(observed)
     if desired_replicas > observed.replicas and (
         observed.pods > observed.replicas or leftover_node == f"{observed.name}-{observed.replicas}"

@@ -1,4 +1,4 @@
-"""Finds out whether a cron job has missed a run. Its status does not show jobs that were never created.
+"""Detects that a CronJob has missed a run. The CronJob's status does not show jobs that were never created.
 
 Only whole days count, because the API does not expose the time zone in which Kubernetes reads a schedule.
 """
@@ -25,8 +25,8 @@ _BEHIND_UTC_MAX: Final = timedelta(hours=12)
 
 
 def has_missed_a_day(schedule: str, last: datetime, now: datetime) -> bool:
-    """Whether a whole day with a scheduled run lies between two times in UTC, in every time zone.
-    The API server must have accepted the schedule."""
+    """Whether the schedule was due on some day that lies entirely between ``last`` and ``now``, whatever the
+    time zone. Both times are in UTC. The schedule must be one that the API server has accepted."""
     after, before = (last + _AHEAD_OF_UTC_MAX).toordinal(), (now - _BEHIND_UTC_MAX).toordinal()
     return any(_runs_on(schedule, date.fromordinal(day)) for day in range(after + 1, before))
 
@@ -37,7 +37,8 @@ def _runs_on(schedule: str, day: date) -> bool:
         day.day in _parse_field(days, 1, 31),
         day.isoweekday() % 7 in _parse_field(weekdays, 0, 6, _WEEKDAYS),
     )
-    # If a schedule restricts both the day of the month and that of the week, either is enough.
+    # If a schedule restricts both the day of the month and the day of the week, only one of them has to
+    # match.
     restricts_both = _WILDCARDS.isdisjoint(f"{days},{weekdays}".split(","))
     return day.month in _parse_field(months, 1, 12, _MONTHS) and (
         any(matches) if restricts_both else all(matches)

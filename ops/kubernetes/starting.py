@@ -1,7 +1,8 @@
-"""Starts the node of a pod: it bootstraps the cluster with others, joins it, or restarts from its volume.
+"""Starts the node of a pod. The node bootstraps a new cluster with other nodes, joins an existing cluster, or
+restarts from its volume.
 
-The first pods bootstrap the cluster; a config map then records that there is one. From then on, a pod with an
-empty volume joins. So a lost volume never leads to a second cluster.
+The first pods bootstrap the cluster; a config map then records that the cluster exists. From then on, a pod
+with an empty volume joins. So a lost volume never leads to a second cluster.
 """
 
 from __future__ import annotations
@@ -36,25 +37,26 @@ from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small
 
 PAUSE_S: Final = 2.0
 _CHECK_S: Final = 15.0
-"""How often a pod checks that no restored or recovered cluster has replaced its own."""
+"""Seconds between a pod's checks that its cluster has not been replaced by a restored or recovered
+cluster."""
 _OWN_NODE_TIMEOUT_S: Final = 60.0
 """Seconds for which a pod tries to reach its own node. DNS may still have the pod's previous address for 30
 s."""
 FOUNDED_KEY: Final = "founded"
 """The config map key that records that the cluster has been bootstrapped."""
 RESTORE_KEY: Final = "restore"
-"""The key under which the controller records the backup that the cluster began with."""
+"""The config map key under which the controller records which backup the cluster was restored from."""
 _PREPARING: Final = {"cluster": "the node is being prepared; its log says more"}
 UNUSABLE_VOLUME_ADVICE: Final = (
     "if `quorate status` in another pod shows a leader for every group, delete this pod's claim and the pod, "
     "and the node joins again; otherwise keep the volume, and see `quorate recover --help`"
 )
-"""The advice for a volume that its node cannot use. It is safe, because a group that has a leader has a
-majority without this node."""
+"""The advice to print if a node cannot use its volume. Deleting the volume is safe if every group has a
+leader, because each group then has a majority without this node."""
 
 
 class Volume(NamedTuple):
-    """The node's membership, as far as its directory records it."""
+    """What a node's data directory says about the node's membership in a cluster."""
 
     store_id: bytes = b""
     """Empty if there is no store yet."""
@@ -120,9 +122,10 @@ class NodeStartup:
         self._tls: Final = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
 
     async def options(self, backup: Path | None, *, strict: bool = False) -> dict[str, Any]:
-        """Returns the settings that place the node in its cluster: the initial members, or the members to
-        join. An empty volume is filled from ``backup`` if there is no cluster yet. With ``strict``, a volume
-        that has other data than ``backup`` is refused. Raises Failure."""
+        """Returns the settings that connect the node to its cluster: either the initial members, or the
+        members to join. If the volume is empty and there is no cluster yet, first restores ``backup`` onto
+        the volume. With ``strict``, raises Failure if the volume already has data that is not from
+        ``backup``. Also raises Failure for an unusable volume."""
         place = self._place
         node_settings: dict[str, Any] = {
             "name": place.name,
@@ -135,14 +138,15 @@ class NodeStartup:
                 f"the cluster has replaced {place.name}, but its volume may have the last copy of a group: "
                 f"{UNUSABLE_VOLUME_ADVICE}"
             )
-        # Otherwise the node would also ask the cluster to give up the stores of the pod's other processes.
+        # Do not start with an empty store here. The node would ask the cluster to replace the pod's lost
+        # node, and also to give up the stores of the pod's other processes.
         if extra_directories and not volume.store_id:
             raise Failure(
                 f"{self._data} has no store, but {extra_directories[0]} may have the last copy of a group: "
                 f"{UNUSABLE_VOLUME_ADVICE}"
             )
-        # The pod's other processes may still have to hand their replicas over. The pod restarts when they
-        # have.
+        # Keep the data while the pod's other processes have stores, because they may still be handing over
+        # their replicas. The pod restarts when they are done.
         if volume.is_removed and not extra_directories:
             # The pod left the cluster and was scaled up again later, so its previous data is useless.
             notice(f"{place.name} was removed from the cluster and is wanted again: it joins as a new node")
@@ -170,7 +174,8 @@ class NodeStartup:
             return {**node_settings, **await self._bootstrap_or_join_options(volume, backup)}
 
     async def _check_volume(self, backup: Path | None, *, strict: bool) -> None:
-        """Raises Failure if a member's volume has other data than this pod is meant to serve."""
+        """Raises Failure if the volume's data is not the data that this pod should serve, for example because
+        it belongs to another cluster."""
         from quorate.ops.kubernetes.restored import forget_backup, is_restored  # loads the store
 
         pod, record = self._place.name, await self.volume.find_founding()
@@ -189,8 +194,8 @@ class NodeStartup:
             return
         is_running = FOUNDED_KEY in recorded
         if not record or (is_running and RESTORE_KEY in recorded):
-            # Either the API server is down, which must not block a member, or the controller reports the
-            # ignored restore.
+            # Skip the restore check. If the API server is down, the node must still start. If the controller
+            # manages the cluster, the controller reports an ignored restore itself.
             return
         if await trio.to_thread.run_sync(lambda: is_restored(self._data, backup, is_running=is_running)):
             notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
@@ -231,8 +236,8 @@ class NodeStartup:
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 
     def _restore(self, backup: Path) -> None:
-        """Restores a backup into the node's directory. The node's settings configure the new cluster; unset
-        ones are taken from the backup."""
+        """Restores a backup into the node's directory. The new cluster uses the node's settings, and takes
+        any unset settings from the backup."""
         from quorate.ops.commands.cluster.snapshot import restore
         from quorate.ops.kubernetes.restored import choose_backup
 
@@ -280,8 +285,8 @@ class NodeStartup:
             await trio.sleep(PAUSE_S)
 
     async def record(self) -> None:
-        """Records in the config map that the cluster exists, and on the volume where it is used. Call this
-        once the node serves."""
+        """Records in the config map that the cluster exists. Also records the current namespace and claim on
+        the volume. Call this once the node serves clients."""
         while True:
             try:
                 record = await self._api.request("GET", self._record_path)
@@ -294,11 +299,13 @@ class NodeStartup:
             await trio.sleep(PAUSE_S)
 
     async def undo_scale_down(self) -> None:
-        """Undoes a scale-down that the pod has not finished. Call it when the node serves."""
+        """Cancels this node's pending removal, if an unfinished scale-down left one. Call this once the node
+        serves clients."""
         await cancel_removal(self._place, self._client_port, self._tls)
 
     async def wait_until_superseded(self) -> None:
-        """Records which cluster the pods serve. Returns only when the config map names another cluster."""
+        """Writes the identity of this node's cluster to the config map, and then keeps checking the config
+        map. Returns only if the config map names a different cluster."""
         lineage = await trio.to_thread.run_sync(read_lineage, self._data)
         if CLUSTER_KEY not in lineage:
             lineage |= await self._ask_for_id()
@@ -322,8 +329,8 @@ class NodeStartup:
             await trio.sleep(_CHECK_S if is_recorded else PAUSE_S)
 
     async def _ask_for_id(self) -> dict[str, str]:
-        """Asks this pod's node for the cluster's id. Returns ``{CLUSTER: id}``, or an empty dict if the node
-        does not answer."""
+        """Asks this pod's node for the cluster's id. Returns ``{CLUSTER_KEY: id}``, or an empty dict if the
+        node does not answer."""
         volume = await trio.to_thread.run_sync(read_volume, self._data)
         answer: dict[str, str] = {}
 
@@ -366,8 +373,8 @@ async def run(start: NodeStartup, options: Options, backup: Path | None, *, stri
         async with trio.open_nursery() as nursery:
             nursery.start_soon(start.undo_scale_down)
             await start.record()
-            # Keep checking: the check before the start passes if two clusters start at once, or if the API
-            # server is down.
+            # Keep checking that the volume belongs to the right cluster. The check at startup misses the
+            # problem if two clusters start at once, or if the API server is down.
             await start.wait_until_superseded()
             notice("stopping: the volume is left from another cluster than the one that the other pods serve")
             signal.raise_signal(signal.SIGTERM)

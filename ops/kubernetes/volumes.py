@@ -1,7 +1,8 @@
 """Lets a restored or recreated ``Cluster`` continue on its volumes.
 
-Only the claims outlive the resource, so they record the number of pods. With fewer pods than before, groups
-could lack a quorum. Counting the claims is not enough, since the claims of removed pods stay.
+The cluster must restart with its previous number of pods, or groups could lack a quorum. That number is
+stored in an annotation on the volume claims, because only the claims outlive the resource. Counting the
+claims would give the wrong number, since the claims of removed pods stay.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from quorate.ops.kubernetes.watching import key_of
 
 PODS_ANNOTATION: Final = f"{GROUP}/pods"
 _ANNOTATED_CLAIMS: Final = 3
-"""The number of claims, counted from the first, that carry the pod count annotation. It is on several, since
-one claim may be lost."""
+"""The pod count annotation is written to the claims of this many pods, starting at pod 0. Several claims
+carry it, because one claim may be lost."""
 
 
 async def record_size(api: Api, cluster: Object, pods: int) -> None:
-    """Records the number of pods of a cluster that has been bootstrapped."""
+    """Records a bootstrapped cluster's number of pods in an annotation on its volume claims."""
     for claim in await _fetch_claims(api, cluster, _ANNOTATED_CLAIMS):
         if _is_cluster_claim(claim, cluster) and _recorded_size(claim) != pods:
             await patch_if_unchanged(api, claim, {"metadata": {"annotations": {PODS_ANNOTATION: str(pods)}}})
@@ -35,18 +36,20 @@ async def protect_claims(api: Api, cluster: Object, pods: int) -> None:
 
 
 async def previous_size(api: Api, cluster: Object) -> int:
-    """Returns the number of pods that the cluster on the existing volumes needs, or 0 if the volumes hold no
-    known cluster. Raises :class:`Conflict` if a pod would mount the claim of another application."""
+    """Returns the number of pods to start for the cluster whose data is on the existing volumes. Returns 0 if
+    the volumes hold no known cluster. Raises :class:`Conflict` if a pod would mount another application's
+    claim."""
     desired_replicas = replicas_of(cluster["spec"])
     claims = await _fetch_claims(api, cluster, max(desired_replicas, _ANNOTATED_CLAIMS))
     for claim in claims:
-        labels = labels_of(claim)  # A claim that an administrator has prepared names no application.
+        labels = labels_of(claim)  # A claim that an administrator created may have no app label.
         if labels.get("app.kubernetes.io/name", labels.get("app", "quorate")) != "quorate":
             raise Conflict(claim, cluster, "label the claim app.kubernetes.io/name=quorate to use it")
     own_claims = [claim for claim in claims if _is_cluster_claim(claim, cluster)]
     if recorded_size := max(map(_recorded_size, own_claims), default=0):
         return max(recorded_size, min(desired_replicas, len(own_claims)))
-    # Earlier releases recorded nothing. A cluster from a backup gets a second pod only once it serves.
+    # Earlier releases did not record the size. A restored cluster gets its second pod only after the restore,
+    # so two claims prove that the cluster exists.
     return desired_replicas if cluster["spec"].get("restore") and len(own_claims) > 1 else 0
 
 

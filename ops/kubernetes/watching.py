@@ -16,8 +16,8 @@ from quorate.shards.logs import log
 PAUSE_S: Final = 1.0
 PAUSE_MAX_S: Final = 30.0
 STABLE_WATCH_S: Final = 10.0
-"""After a watch that lasted this many seconds, the next watch starts without a backoff. Some proxies end each
-watch within moments."""
+"""A watch that lasts this many seconds counts as stable, and the next watch starts at once. After a shorter
+watch, the informer backs off, because some proxies end every watch within moments."""
 GONE: Final = 410
 """The HTTP status for a resource version that is too old for the API server to watch from."""
 
@@ -49,7 +49,8 @@ class Informer:
         first."""
 
     async def run(self) -> None:
-        """Follows the objects until cancelled, whatever happens to the API server and the connection."""
+        """Keeps the cache up to date until cancelled. Retries after any failure of the API server or the
+        connection."""
         pauses = RetryDelays(PAUSE_S, PAUSE_MAX_S)
         while True:
             started_at, retry_after_s = math.inf, 0.0

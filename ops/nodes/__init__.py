@@ -1,1 +1,1 @@
-"""Running nodes: their configuration, ``serve``, ``dev`` and ``Replica``."""
+"""Code that configures and runs nodes, for ``quorate serve``, ``quorate dev`` and ``Replica``."""

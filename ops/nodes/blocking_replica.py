@@ -38,8 +38,8 @@ class Replica:
     keys. Raises ValueError if it is invalid.
 
     Entering the block opens the store and starts to listen. It does not wait for other nodes; :meth:`ready`
-    does. Raises ``StartError`` if the node cannot start. If the node fails later, because of its store or
-    because the others bootstrapped a cluster without it, the calls of its clients raise ``NodeFailed`` or
+    does. Raises ``StartError`` if the node cannot start. The node may also fail later, if its store fails or
+    if the other nodes bootstrap a cluster without it. Its clients' calls then raise ``NodeFailed`` or
     ``StartError``, and so does leaving the block. Leaving the block closes the clients and stops the node.
     """
 
@@ -91,8 +91,9 @@ class Replica:
             raise failure from error
 
     def ready(self, *, timeout: float | None = None) -> None:
-        """Waits until the node serves clients and every group with a local replica has a leader, which needs
-        a majority of the initial members. Raises TimeoutError after ``timeout`` seconds."""
+        """Waits until the node serves clients, and every group with a replica on this node has a leader. That
+        requires a majority of the initial members to be running. Raises TimeoutError after ``timeout``
+        seconds."""
         self._check_running()
         if not wait_interruptibly(lambda seconds: bool(wait([self._node.ready], seconds).done), timeout):
             raise TimeoutError(f"{self.name} was not ready after {timeout:g} s")
@@ -106,8 +107,8 @@ class Replica:
         name: str | None = None,
         tracing: float | None = None,
     ) -> Client:
-        """A client like that of :func:`quorate.blocking.connect`. It uses no network for groups that this
-        node leads. Use it inside the replica's block."""
+        """Returns a client like the one from :func:`quorate.blocking.connect`. Its calls bypass the network
+        if this node leads their group. Use the client inside the replica's ``with`` block."""
         self._check_running()
         connect = partial(
             attach,

@@ -25,8 +25,8 @@ _PATH_KEYS: Final = {flag_of(name) for name, option in DECLARED_OPTIONS.items() 
 
 
 def read_file(path: Path, *, with_data: bool = True) -> Options:
-    """The options in a file. ``data`` is relative to the file, and left out unless ``with_data``. Raises
-    Failure."""
+    """Reads the options from a TOML file. The ``data`` path is resolved relative to the file, and is omitted
+    if ``with_data`` is false. Raises Failure."""
     path = path.expanduser()
     table = read_table(path)
     types = {flag_of(name): kind for name, kind in get_type_hints(Options).items()}
@@ -53,7 +53,8 @@ def read_file(path: Path, *, with_data: bool = True) -> Options:
 
 
 def _check_nodes(path: Path, nodes: dict[str, Any], types: dict[str, Any]) -> None:
-    """Raises Failure for an option below ``[cluster]``: in TOML, every line below belongs to that table."""
+    """Raises Failure if an option appears below the ``[cluster]`` header, where TOML would read it as a node
+    of that table."""
     for name, value in nodes.items():
         if normalize_key(name) not in types:
             continue

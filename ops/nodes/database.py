@@ -56,8 +56,9 @@ def check_schema(schema: str | None) -> str:
 def directory_or_database(
     directory: Path | None, url: str | None, schema: str | None, **directory_options: object
 ) -> Path | tuple[str, str]:
-    """The directory of an offline command, or else its database's URL and schema. ``directory_options`` has
-    the options that need a directory. Raises UsageError."""
+    """Decides whether an offline command works on a data directory or on a database. Returns the directory,
+    or the database's URL and schema. ``directory_options`` are the command's options that are valid only with
+    a directory. Raises UsageError."""
     if directory is not None:
         if url is not None or schema is not None:
             raise UsageError("a directory belongs to a Raft node, and --database names a database: use one")

@@ -11,19 +11,20 @@ from typing import Final, NamedTuple
 from quorate.ops.nodes.fitness import Finding, percentiles, rate_value
 
 ROUND_TRIP_WEAK_MS: Final = 5.0
-"""A longer round trip to the database is rated weak. The zones of one region are less than 2 ms apart."""
+"""A round trip to the database that takes longer than this is rated weak. For comparison, the zones of one
+region are less than 2 ms apart."""
 COMMIT_WEAK_MS: Final = 20.0
-"""A slower commit is rated weak. The limit allows for one disk sync on the primary, and then one on a
-replica."""
+"""A commit that takes longer than this is rated weak. The limit allows for one disk sync on the primary,
+followed by one on a replica."""
 COMMIT_UNFIT_FRACTION: Final = 0.1
-"""A 99th-percentile commit time above this fraction of the takeover time is rated unfit. A database that is
-often this slow will use up the whole takeover time under load."""
+"""The database is rated unfit if its 99th-percentile commit time exceeds this fraction of the takeover time.
+Under load, such a database would stall long enough for a standby to take over."""
 LONGEST_WEAK_FRACTION: Final = 0.25
 LONGEST_UNFIT_FRACTION: Final = 0.5
 """The database is rated unfit if its longest commit exceeds this fraction of the takeover time."""
 RATE_WEAK_MIB_S: Final = 10.0
-"""A write rate below this many MiB per second is rated weak. Each byte of a value reaches the database up to
-five times."""
+"""A write rate below this many MiB per second is rated weak. The limit is high because Quorate may write each
+byte of a value to the database up to five times."""
 RATE_UNFIT_MIB_S: Final = 1.0
 SETTINGS: Final = (
     "server_version",

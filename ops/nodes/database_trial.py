@@ -1,8 +1,8 @@
 """Measures a PostgreSQL database for ``quorate check perf --database``. This module loads the driver.
 
-The commits are those of a real journal, in a scratch schema. They wait for disks and replicas as a cluster's
-commits do. Creating and dropping the schema waits for no replica, so that it works even if a replica is
-missing.
+To measure commits, it appends to a real journal in a scratch schema. Those commits wait for disks and
+replicas, as a cluster's commits do. The statements that create and drop the schema do not wait for replicas,
+so they work even if a replica is missing.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from quorate.shards.storage.database.postgres import PostgresJournal, publishes_
 SCRATCH_SCHEMA_PREFIX: Final = "quorate_check_"
 """The prefix of the scratch schema's name."""
 _STATEMENT_TIMEOUT_S: Final = 5.0
-"""The timeout of a statement, unless the takeover time is longer."""
+"""The timeout of an SQL statement, in seconds. If the takeover time is longer, that is used instead."""
 _ROUND_TRIPS_S: Final = 0.5
 _SMALL_S: Final = 2.0
 _LARGE_S: Final = 1.5
@@ -145,8 +145,8 @@ def _drop(connection: DatabaseConnection, schema: str) -> None:
 
 @contextmanager
 def _deferred_signals() -> Iterator[Sequence[int]]:
-    """Collects INT, TERM and HUP, and raises KeyboardInterrupt only at the end, so that none of them
-    interrupts the cleanup."""
+    """Defers INT, TERM and HUP during the block, so that they cannot interrupt its cleanup. Yields the list
+    of signals received so far. Raises KeyboardInterrupt at the end if any arrived."""
     signals: list[int] = []
     with handle_signals(
         lambda number, _: signals.append(number), signal.SIGINT, signal.SIGTERM, signal.SIGHUP

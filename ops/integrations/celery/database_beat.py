@@ -28,12 +28,13 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
     """``celery beat -S quorate.celery:DatabaseScheduler``. It uses the same lock and settings as
     ``Scheduler``.
 
-    The lock chooses the sender, but safety does not depend on it. The sender counts a run in Django's
-    database, unless the count there has changed, and sends only afterwards. So no run is sent twice.
+    The lock elects the sender, but safety comes from Django's database. Before it sends a run, the sender
+    increments the task's run count there by compare-and-set. So no run is sent twice.
 
     A run is lost if its beat dies between counting and sending it, or if the broker fails at that moment.
-    While the cluster is down, runs stay due. As with django-celery-beat's own scheduler, saving a
-    ``PeriodicTask`` that was read minutes before its last run undoes that run, and so repeats it.
+    While the cluster is down, runs stay due. If an application saves a stale ``PeriodicTask``, read minutes
+    before the last run, that overwrites the record of the run, and the run repeats. django-celery-beat's own
+    scheduler has the same problem.
     """
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
@@ -70,10 +71,10 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
         self._initial_read, self._heap = True, None
 
     def is_due(self, entry: Any) -> Any:
-        """Returns whether an entry is due, and if so first counts the run in the database. A run stays due
-        while the cluster, the broker or the database is down."""
+        """Returns whether an entry is due. If it is, first increments the entry's run count in the database.
+        While the cluster, the broker or the database is down, the run is postponed."""
         model = entry.model
-        entry.last_run_at = model.last_run_at  # The entries before and after a run share their model.
+        entry.last_run_at = model.last_run_at  # Another entry with the same model may have run.
         if not (state := super().is_due(entry))[0]:
             return state
         unchanged_row = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
@@ -91,13 +92,13 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
         return schedstate(is_due=False, next=TICK_S)
 
     def reserve(self, entry: Any) -> Any:
-        """Remembers that the entry was sent, and returns its successor, whose last run is updated."""
+        """Remembers that the entry was sent, and returns a new entry with an updated last run."""
         self._sent[entry.model.pk] = entry.model
         return next(entry)
 
     def sync(self) -> None:
-        """Restores the count and time of the latest runs if an application has overwritten them by saving a
-        stale row."""
+        """Rewrites the run count and the last run time of recently sent entries, if an application has
+        overwritten them by saving a stale row."""
         try:
             for key, model in list(self._sent.items()):
                 stale_row = self.Model.objects.filter(pk=key, total_run_count__lt=model.total_run_count)

@@ -1,7 +1,8 @@
-"""All changes that Quorate makes to the code of kombu, Celery and Flower, where those offer no hook.
+"""All of Quorate's monkey patches for kombu, Celery and Flower. Each patch covers a place where the library
+offers no hook.
 
-Each patch says why it exists, and for which versions. Check them before you raise the upper versions in
-``pyproject.toml``. This module imports only kombu, which programs may use without Celery.
+Each patch says why it exists, and for which versions. Review the patches before you raise the upper version
+bounds in ``pyproject.toml``. This module imports only kombu, which programs may use without Celery.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ _sanitize_url: Final = urls.sanitize_url
 
 
 def patch_kombu(transport: str) -> None:
-    """Makes kombu open Quorate's URLs with the class at ``transport``. kombu 5.5 to 5.7 has no entry point
-    for transports."""
+    """Registers the class with the import path ``transport`` as kombu's transport for Quorate URLs. kombu 5.5
+    to 5.7 has no entry point for transports."""
     TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, transport))
     urls.sanitize_url = _patched_sanitize_url
     connection.parse_url = _patched_parse_url
@@ -56,18 +57,19 @@ def patch_worker(driver: str) -> None:
 def patch_request(
     request: Any, event: Literal["on_accepted", "on_failure"], call: Callable[..., Any]
 ) -> None:
-    """Replaces a method of one request. ``call`` has to call the original.
+    """Replaces the method ``event`` of one request object with ``call``, which must call the original method.
 
     Celery 5.5 to 5.7 sends no signal when the pool accepts a task, or before it handles the death of a pool
-    process. Its own hook is ``Task.Request``, which belongs to the user's tasks."""
+    process. Its only hook for these events is ``Task.Request``, which users may already have set on their
+    tasks."""
     setattr(request, event, call)
 
 
 @cache
 def patch_flower(broker: Callable[[str, Mapping[str, Any]], object]) -> None:
-    """Makes Flower's factory return a ``broker`` for Quorate's URLs. Flower 2 knows only RabbitMQ and Redis,
-    and cannot register another broker. Call it once Flower is loaded. Does nothing if Flower has no such
-    factory."""
+    """Patches Flower's broker factory so that it calls ``broker`` for Quorate URLs. Flower 2 supports only
+    RabbitMQ and Redis, and has no way to register another broker. Call this function after Flower is
+    imported. It does nothing if Flower has no such factory."""
     factory: Any = getattr(sys.modules[FLOWER_MODULE], "Broker", None)
     if not isinstance(factory, type) or "__new__" not in vars(factory):
         return

@@ -1,5 +1,5 @@
-"""Computes when beat's entries are due, using Celery's own schedules, and which runs an outage has
-skipped."""
+"""Schedule arithmetic for Celery beat. Computes when an entry is due, and which runs were skipped during an
+outage."""
 
 from __future__ import annotations
 
@@ -30,23 +30,24 @@ def _to_entry_zone(entry: Any, moment: datetime) -> datetime:
 
 
 def copy_entry(entry: Any, **fields: Any) -> Any:
-    """Returns a copy of an entry with some fields replaced. ``copy.copy`` would strip the app from the
-    schedule that both entries share."""
+    """Returns a copy of an entry with some fields replaced. Do not use ``copy.copy`` for this: it would
+    remove the app from the schedule object, which the two entries share."""
     return type(entry)(**dict(entry, **fields))
 
 
 def resume_entry(source: Any, last: LastRun) -> Any:
-    """Returns a copy of an entry that continues after the run ``last``. For an interval schedule, the last
-    run's time is in UTC: Celery before 5.7 would measure by the local clock, and pause for an hour when the
-    clocks go back."""
+    """Returns a copy of the entry ``source`` with ``last`` as its last run. For an interval schedule, the
+    time of that run is set in UTC. With local time, Celery before 5.7 would pause for an hour when the clocks
+    go back."""
     is_interval = type(source.schedule) is schedules.schedule and not source.schedule.relative
     last_run_at = to_utc(last.at) if is_interval else _to_entry_zone(source, last.at)
     return copy_entry(source, last_run_at=last_run_at, total_run_count=last.count)
 
 
 def find_skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
-    """Returns the runs that were due between the runs ``before`` and ``last``. Returns None if there were
-    none, if the schedule has changed, or if it is neither an interval nor a crontab."""
+    """Returns a record of the runs that were due, but not sent, between the runs ``before`` and ``last``.
+    Returns None if there were no such runs. Also returns None if the schedule has changed, or is neither an
+    interval nor a crontab."""
     if before.schedule != last.schedule:
         return None
     if type(entry.schedule) is schedules.schedule and entry.schedule.seconds > 0:
@@ -67,7 +68,7 @@ def find_skipped_runs(entry: Any, before: LastRun, last: LastRun) -> MissedRun |
 
 
 def _next_run_after(entry: Any, run_at: datetime) -> datetime:
-    """Returns when a running beat would next send a crontab entry after the given run."""
+    """Returns when a crontab entry is next due after a run at ``run_at``."""
     crontab, last_run_at = copy(entry.schedule), _to_entry_zone(entry, run_at)
     crontab.app, crontab.tz = entry.app, entry.schedule.tz
 

@@ -1,4 +1,4 @@
-"""The base of both beat schedulers, which sends each run to the broker at most once."""
+"""The base class of both beat schedulers. It sends each run to the broker at most once."""
 
 from __future__ import annotations
 
@@ -9,14 +9,16 @@ from celery import beat
 from kombu.common import ignore_errors
 
 IDLE_S: Final = 30.0
-"""A broker connection that was idle for more seconds than this is replaced before a run is recorded. The
-connection may be dead, and a failed send is never retried."""
+"""If the broker connection has been idle for more seconds than this, beat reconnects before it records a run.
+An idle connection may be dead, and beat never retries a failed send."""
 
 
 class AtMostOnceScheduler(beat.Scheduler):
-    """Turns off Celery's retry of a publish, which would repeat a message that the broker already has.
+    """A beat scheduler that turns off Celery's publish retries, because a retry could duplicate a message
+    that the broker already has.
 
-    That retry also replaces a broken connection, so this class does that instead.
+    Celery relies on those retries to replace a broken connection, so this class replaces broken connections
+    itself.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:

@@ -1,4 +1,5 @@
-"""Calls that Celery lacks: send a task in a transaction, and list the tasks that wait for their ETA."""
+"""Functions that Celery itself lacks. ``step`` sends a task as part of a transaction, and ``waiting`` lists
+the tasks that wait for their ETA."""
 
 from __future__ import annotations
 
@@ -60,11 +61,12 @@ def _list_waiting(client: Client, options: Options, app: Any, queue: str | None)
 
 
 def step(together: Any, signature: Any) -> steps.Step[int]:
-    """Returns the step of a transaction that sends a task or a chain.
+    """Returns a transaction step that sends a task or a chain.
 
     For a transaction with ``across_groups=True``, pass the client as ``together``. The task can then go to
     any queue. Otherwise pass ``client.together(key)``, and put the task's queue under that key with the
-    broker's option ``together``. Raises ValueError if the keys differ, and TooLarge above 1 MiB."""
+    broker's option ``together``. Raises ValueError if the keys differ, and TooLarge if the message exceeds 1
+    MiB."""
     app = signature.app
     shared, options = _broker(app)
     client, _ = shared.current()

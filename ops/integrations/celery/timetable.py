@@ -1,6 +1,7 @@
-"""Beat's data in the cluster, and the calls by which programs read and change it.
+"""Celery beat's data in the cluster, and the API through which applications read and change it.
 
-The map ``NAME entries`` has the entries that programs put. The key space ``NAME runs`` has these keys:
+The map ``NAME entries`` has the schedule entries that applications have added. The key space ``NAME runs``
+has these keys:
 
     sender            put by each beat that begins to send; its revision fences the beats before it
     last/ENTRY        the last run of an entry
@@ -83,7 +84,7 @@ class LastRun:
     count: int
     """How many runs beat has recorded. Each message carries its run's number in the header ``beat_run``."""
     schedule: str
-    """The entry's schedule at that time, as Celery prints it."""
+    """The entry's schedule when this record was written, as Celery prints it."""
 
 
 @dataclass(frozen=True)
@@ -93,10 +94,12 @@ class MissedRun:
     entry: str
     task: str
     at: datetime
-    """When beat recorded the run. For ``skipped``: when the first of the runs was due."""
+    """When beat recorded the run. If ``reason`` is ``skipped``, this is when the first skipped run was
+    due."""
     reason: Literal["interrupted", "failed", "skipped"]
-    """``interrupted``: beat died or lost its lock while sending. ``failed``: sending raised an error. The
-    broker may have the message in both cases. ``skipped``: the next run was due before a beat could send."""
+    """Why the run was missed. ``interrupted``: beat died or lost its lock while sending. ``failed``: sending
+    raised an error. In both cases the broker may still have received the message. ``skipped``: no beat could
+    send the run before the following run became due."""
     runs: int = 1
     """How many consecutive runs were skipped. For a crontab, counting stops at 10,000."""
     number: int | None = None
@@ -104,7 +107,7 @@ class MissedRun:
     task_id: str | None = None
     """The id of the task; look it up in the result backend to learn whether it ran. None for ``skipped``."""
     error: str | None = None
-    """The error, for ``failed``."""
+    """The error's text if ``reason`` is ``failed``, otherwise None."""
 
 
 class BeatHandles:
@@ -118,7 +121,8 @@ class BeatHandles:
 
 
 class Timetable:
-    """The entries and runs of an app's beats, for any program with the app's settings.
+    """Reads and changes the schedule entries and run records of a Celery app. Any program that has the app's
+    settings can use it.
 
         timetable = quorate.celery.Scheduler.timetable(app)
         timetable.put("report", "shop.report", cron="0 4 * * *", timezone="Europe/Paris")
@@ -146,7 +150,7 @@ class Timetable:
 
     @property
     def client(self) -> Client:
-        """The client, which the process shares."""
+        """The Quorate client. It is shared with the other integrations in this process."""
         return self.stored.client
 
     @property
@@ -180,12 +184,12 @@ class Timetable:
 
         Give either ``every``, in seconds, or ``cron``: minute, hour, day, month and weekday, as Celery's
         ``crontab`` reads them. Unlike in a crontab file, Sunday is only 0 or ``sun``, and day and weekday
-        must both match: ``0 4 1-7 * mon`` is the first Monday. ``timezone`` is that of ``cron``, by default
-        the app's. ``options`` are those of ``apply_async``. Raises ValueError for an invalid field, and
-        TypeError for what a map cannot store.
+        must both match: ``0 4 1-7 * mon`` is the first Monday. ``timezone`` applies to ``cron``, and defaults
+        to the app's time zone. ``options`` are those of ``apply_async``. Raises ValueError for an invalid
+        field, and TypeError for a value that a map cannot store.
 
-        A replaced entry keeps its last run, so it runs at once if its new schedule was due since then. To
-        make it wait for its next time, :meth:`remove` it first.
+        A replaced entry keeps the time of its last run. So it runs at once if, by the new schedule, a run was
+        due after that time. To make the entry wait for its next scheduled time, :meth:`remove` it first.
         """
         check_name(name)
         if isinstance(args, str | bytes):
@@ -201,12 +205,14 @@ class Timetable:
             options=dict(options or {}),
         )
         entry.schedule(self._app)
-        # Convert here: the map's own error would suggest declaring a value type, which this map cannot have.
+        # Convert the value here. If the map rejected it, the error would suggest declaring a value type,
+        # which is not possible for this map.
         value = as_builtins(asdict(entry))
         self._shared.call(lambda stored: stored.entries.put(name, value, timeout=self._timeout))
 
     def remove(self, name: str) -> bool:
-        """Removes an entry that a program has put, and its last run. Returns whether the entry existed."""
+        """Removes an entry that was added with :meth:`put`, and the record of its last run. Returns whether
+        the entry existed."""
         if not self._shared.call(lambda stored: stored.entries.remove(name, timeout=self._timeout)):
             return False
         if name not in self._app.conf.beat_schedule:
@@ -214,12 +220,14 @@ class Timetable:
         return True
 
     def entries(self) -> dict[str, Periodic]:
-        """Returns the entries that programs have put. Skips invalid values, which beat reports in its log."""
+        """Returns the entries that were added with :meth:`put`. Skips invalid values; beat reports those in
+        its log."""
         items = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
         return {str(name): parse_periodic(value) for name, value in items if _is_entry(value)}
 
     def last_runs(self) -> dict[str, LastRun]:
-        """Returns the last run of each entry that a beat has seen, also of those in ``beat_schedule``."""
+        """Returns the last run of each entry that a beat has seen, including the entries in
+        ``beat_schedule``."""
         return {name: LastRun(**value) for name, value in self.records(LAST).items()}
 
     def missed(self) -> list[MissedRun]:

@@ -1,13 +1,14 @@
 """The kombu transport for ``quorate://`` and ``quorates://``, which is Celery's broker.
 
 A queue is a work queue in the cluster. A publish returns when the message is durable. A consumer holds its
-messages under its process's session, so they return to the queue when the process dies, and never while it
-lives. Exclusive queues, which Celery uses for remote control and events, live in the consumer's memory.
+messages under its process's session, so they return to the queue when the process dies. They never time out
+while the process lives. Exclusive queues, which Celery uses for remote control and events, live in the
+consumer's memory.
 
 Nothing is polled: the client's thread puts messages into the connection's inbox, which wakes ``drain_events``
 or the worker's event loop.
 
-The modules in ``broker/``, from kombu's side to the cluster's:
+These are the modules in ``broker/``. The ones closest to kombu come first:
 
 | module | job |
 |---|---|
@@ -65,15 +66,16 @@ class Transport(base.Transport):
 
     Consumers remove unused queues every 15 seconds, including those of killed programs:
 
-    - A queue with ``auto_delete`` that had a consumer, such as a ``Broadcast``, is removed a minute after its
-      last consumer stops. Exchanges skip it meanwhile.
-    - A queue with ``expires`` is removed that long after the last program that declared it exits.
+    - A queue with ``auto_delete``, such as a ``Broadcast``, is removed a minute after its last consumer
+      stops. It must have had a consumer. Exchanges skip it meanwhile.
+    - A queue with ``expires`` is removed once all programs that declared it have been gone for that long.
     - A worker's own queue (``worker_direct``) is removed five minutes after that worker exits, if it is
       empty.
     - A queue of ``rpc://`` results is durable while its program runs, and is removed five minutes after that
       program's session ends. In an outage, reading such a result raises OperationalError or ConnectionError.
 
-    An exchange's log for remote control and events stays, and keeps the last minute of messages.
+    Exchanges for remote control and events each have a log. The log is never removed, and keeps the last
+    minute of messages.
     """
 
     Channel = Channel
@@ -124,9 +126,10 @@ class Transport(base.Transport):
         return ConnectionState(self.client, cluster, self._options, outage)
 
     def verify_connection(self, connection: ConnectionState) -> bool:
-        """Returns False after a connection error, in a forked process and for a replaced client; kombu then
-        opens a new connection. The new connection would have no consumers, so a connection with consumers
-        stays valid until it has raised its error."""
+        """Returns whether the connection is still usable; if not, kombu opens a new one. It is unusable after
+        a connection error, after a fork, or if its client was replaced. In the last case, a connection with
+        consumers counts as usable until it has raised its error, because kombu's new connection would have no
+        consumers."""
         is_outdated = not connection.inbox.sources and is_replaced(connection.cluster)
         return not (connection.is_closed or connection.is_forked or is_outdated)
 

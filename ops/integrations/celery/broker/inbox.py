@@ -19,8 +19,8 @@ class Source(Protocol):
         """Returns how many messages this source can deliver now."""
 
     def pop(self) -> Callable[[], bool]:
-        """Takes the next message. Returns a function that passes it to the callback and returns whether it
-        did so."""
+        """Takes the next message, and returns a function that delivers it. That function calls the consumer's
+        callback, and returns False if there was nothing to deliver."""
 
 
 class Inbox:
@@ -29,7 +29,8 @@ class Inbox:
     def __init__(self) -> None:
         self.changed: Final = threading.Condition(threading.RLock())
         """This condition's lock guards all consumers, local queues and unacknowledged messages of the
-        connection. The client's thread also takes the lock, so its holder must never wait for the cluster."""
+        connection. Never wait for the cluster while holding the lock, because the Quorate client's thread
+        needs the lock too."""
         self.sources: Final[list[Source]] = []
         self.failure: BaseException | None = None
         self._hub: Any = None
@@ -100,8 +101,8 @@ class Inbox:
                 self._sockets[0].recv(1)
 
     def detach(self, *, is_forked: bool = False) -> None:
-        """Undoes :meth:`attach`. A forked process only closes its copies of the sockets: it shares the event
-        loop's poller with its parent."""
+        """Undoes :meth:`attach`. A forked process only closes its copies of the sockets. It must not
+        unregister them, because it shares the event loop's poller with its parent."""
         sockets, self._sockets, self._is_readable = self._sockets, None, False
         if sockets is not None:
             if not is_forked and sockets[0].fileno() in self._hub.readers:

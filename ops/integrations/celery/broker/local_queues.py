@@ -1,7 +1,8 @@
-"""Queues that live in the memory of one connection: those for remote control, its replies and events.
+"""Local queues, which live in the memory of one connection. Celery uses them for remote control commands, for
+the replies to those commands, and for events.
 
-Each exchange has a log, which the connections with local queues watch. So a broadcast is one write for any
-number of workers, and a killed program leaves no queue behind.
+Each exchange has a log in the cluster. A connection fills its local queues by watching that log. So a
+broadcast takes one write, however many workers there are, and a killed program leaves no queue behind.
 """
 
 from __future__ import annotations
@@ -27,8 +28,8 @@ LENGTH_MAX: Final = 10_000
 """A local queue without ``x-max-length`` drops its oldest messages beyond this number."""
 LOG_BYTES: Final = 16 << 20
 LOG_SECONDS: Final = 60.0
-"""A log's retention in seconds. It can be short, because watches read the log's change history, not its
-entries."""
+"""How long an exchange's log keeps an entry, in seconds. This can be short, because watches read from the
+log's change history and not from its entries."""
 
 
 def limit_log(log: Log, timeout: float) -> None:
@@ -38,7 +39,8 @@ def limit_log(log: Log, timeout: float) -> None:
 
 
 def log_entry(envelope: Envelope, value: dict[str, Any]) -> dict[str, Any]:
-    """Returns what a publisher appends to an exchange's log, for the envelope's value or stub."""
+    """Returns the entry that a publisher appends to an exchange's log. It is ``value`` plus the message's
+    priority and time to live."""
     return {**value, "priority": envelope.priority, "ttl": envelope.ttl}
 
 
@@ -92,8 +94,8 @@ class LocalQueue:
         self._ttl: Final = ttl
         self._max_length: Final = LENGTH_MAX if length is None else length
         self._is_overflow_known = length is not None
-        """Whether the user already knows that overflow drops messages, from setting ``x-max-length`` or from
-        a logged warning."""
+        """Whether to skip the warning that a full queue drops messages. True if the user has set
+        ``x-max-length``, or if the warning was already logged."""
         self._by_priority: Final[dict[int, deque[LocalDelivery]]] = {}
         """The messages of each priority. A priority is removed when its deque becomes empty."""
 
@@ -139,8 +141,8 @@ class LocalQueue:
         return count
 
     def allow(self, room: int | None, share: int | None = None) -> None:
-        """Only wakes the inbox. The messages are already in memory, so there is nothing to prefetch within
-        ``room``."""
+        """Wakes the inbox, and ignores the limits. A local queue does not prefetch, because its messages are
+        already in memory."""
         self._inbox.wake()
 
     def close(self) -> None:

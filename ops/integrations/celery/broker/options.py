@@ -35,19 +35,20 @@ class Options:
     call_timeout: float = 30.0
     """A call to the cluster fails with a connection error after this many seconds."""
     eta_lead: float = 60.0
-    """A task with an ETA waits in the cluster until this many seconds before the ETA, and then waits in a
-    worker."""
+    """A worker prefetches a task this many seconds before the task's ETA. Until then, the task waits in the
+    cluster."""
     attempts: int | None = None
-    """A message becomes a dead letter when consumers have requeued it this many times, or rejected it. None
-    means no limit and no dead letters. The option applies only to queues that do not exist yet."""
+    """The number of requeues after which a message becomes a dead letter. A rejected message becomes one at
+    once. None means no limit and no dead letters. The option applies only to queues that do not exist yet."""
     together: tuple[tuple[str, str], ...] = ()
-    """Pairs of a queue name and the key that co-locates the queue with other primitives, so that a
-    transaction can send a task. Users pass a dict."""
+    """Pairs of (queue name, co-location key). A queue is co-located with the other primitives that have its
+    key, so one transaction can change them and send a task. Users pass a dict."""
     _has_timeout: bool = False
 
     @property
     def timeout(self) -> float:
-        """The timeout of a call that the calling thread makes now."""
+        """The timeout for a cluster call from the current thread. Unless the user has set ``call_timeout``,
+        it depends on whether the thread is running a task."""
         return self.call_timeout if self._has_timeout else default_timeout(self.call_timeout)
 
     def __post_init__(self) -> None:
@@ -92,8 +93,8 @@ def read_options(transport_options: Mapping[str, Any]) -> Options:
 
 
 def read_url(client: Any) -> str:
-    """Returns the cluster's URL for a ``kombu.Connection``. Raises ValueError for settings that would have no
-    effect although the user relies on them for security."""
+    """Returns the cluster's URL for a ``kombu.Connection``. Raises ValueError if the connection has a user, a
+    password or SSL settings. Quorate does not use those, and ignoring them silently would be insecure."""
     if client.userid or client.password:
         raise ValueError(
             "Quorate takes no broker user or password; set the transport option 'token', or QUORATE_TOKEN"

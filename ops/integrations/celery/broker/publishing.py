@@ -1,4 +1,5 @@
-"""Publishes a message to the shared queues and the exchange log that it is routed to."""
+"""Publishes messages. Each message goes to the matching shared queues, and to the exchange's log if local
+queues need it."""
 
 from __future__ import annotations
 
@@ -35,8 +36,8 @@ from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client
 
 LOCAL_PARTS_TTL_SECONDS: Final = 300.0
-"""Seconds for which the parts of a large message for local queues are kept. Celery's commands and replies
-expire after the same time."""
+"""A large message is stored in parts. If the message is for local queues, its parts expire after this many
+seconds, as Celery's commands and replies do."""
 
 Submission = tuple[str, dict[str, Any], dict[str, Any]]
 """The name of a work queue, a value, and the options of ``submit``."""
@@ -61,7 +62,8 @@ def withhold_messages() -> Iterator[list[Submission]]:
 
 
 class Publisher:
-    """The sending side of a connection. ``timeout`` is for each call to the cluster."""
+    """Publishes the messages of one connection. A method's ``timeout`` applies to each of its cluster calls
+    separately."""
 
     def __init__(
         self, client: Client, topology: Topology, parts: Parts, delayed: DelayedTaskIndex, options: Options
@@ -100,10 +102,10 @@ class Publisher:
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
 
     def move_to_end(self, delivery: SharedDelivery, timeout: float) -> bool:
-        """Puts a Celery task behind the others of its priority, in one transaction. After ten deliveries the
-        task is also delayed, so that lower priorities get their turn. The task must not be a large message,
-        stored in parts. Returns False if the consumer still has the message. If this raises, the task may
-        have moved anyway."""
+        """Moves a Celery task behind the other tasks of its priority, in one transaction. After ten
+        deliveries, the task is also delayed, so that tasks of lower priority can run. The task must not be a
+        large message. Returns False if the task was not moved and the consumer still holds it. If this method
+        raises, the task may have moved anyway."""
         message, queue = decode_message(delivery.value), self._topology.queue_of(delivery.queue)
         if not task_fields(message):
             return False
@@ -148,9 +150,9 @@ class Publisher:
         return number
 
     def _revoke(self, ids: list[Any], timeout: float) -> None:
-        """Replaces each of these tasks that still waits for its ETA with a copy that any worker discards at
-        once. The worker then stores the task's state and notifies its chord, as for any task that it knows to
-        be revoked."""
+        """Revokes the tasks with these ids that still wait for their ETA. Replaces each task's message with a
+        copy that is due now and marked as revoked. The worker that receives the copy discards it, stores the
+        state REVOKED, and notifies the task's chord."""
         for queue, values in self._delayed.remove(ids, timeout):
             small_values = []
             for value in values:

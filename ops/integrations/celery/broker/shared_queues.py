@@ -27,13 +27,14 @@ BATCH_MAX: Final = 100
 DELIVERIES_BEFORE_MOVE: Final = 3
 """A Celery task that was delivered this many times is moved to the end of its queue."""
 REDELIVERED: Final = "redelivered"
-"""The name of a field in the value of a task that was moved to the end of its queue, which resets its attempt
-count. The field holds the number of earlier deliveries. Release 1.1 writes True, and older releases ignore
-the field."""
+"""The key under which a task's value stores its number of earlier deliveries. The key is added when the task
+is moved to the end of its queue, because the move resets the attempt count. Release 1.1 stores True instead
+of a number, and older releases ignore the key."""
 
 _late_acks: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
-"""The most recent tasks that this process acknowledged after losing them, as (queue, number, task id). The
-process may receive them again before they are removed."""
+"""The most recent late acknowledgements, as (queue, number, task id). An acknowledgement is late if this
+process had already lost the task with its session. The process may receive such a task again before it is
+removed from the queue."""
 
 Completion = tuple[Task, Callable[[], object] | None]
 """A task, and what to call when the cluster has answered."""
@@ -49,13 +50,14 @@ class OutcomeReporter:
         self._parts: Final = parts
         self.has_dead_letters: Final = has_dead_letters
         self._next_batches: Final[dict[WorkQueue, list[Completion]]] = {}
-        """For each queue with a batch in progress: the tasks of the next batch."""
+        """The completed tasks that wait for the next batch, by queue. A queue is in this dict only while one
+        of its batches is in progress."""
         self.open = 0
         """The number of tasks whose outcome the cluster has not confirmed."""
 
     def complete(self, queue: WorkQueue, task: Task, then: Callable[[], object] | None) -> None:
-        """Removes a task from its queue, even if this process has lost it. Tasks that finish while a batch is
-        in progress share the next round trip."""
+        """Removes a task from its queue in the background, even if the task was lost with the session. Tasks
+        that finish while a batch is in progress are sent together in the next batch."""
         with self._changed:
             if task.state not in ("connected", "suspended") and (id := headers_of(task.value).get("id")):
                 _late_acks.append((queue.name, task.id, id))
@@ -92,8 +94,8 @@ class OutcomeReporter:
 
     def _clean_up(self, queue: WorkQueue, tasks: list[tuple[Task, bool]]) -> None:
         """Removes the stored parts of large messages. Also removes messages that were acknowledged after
-        their session was lost. Otherwise a task that always makes its worker lose the session, by holding the
-        GIL, would rerun forever."""
+        their session was lost. That matters for a task that holds the GIL until its worker's session expires:
+        without the removal, it would rerun forever."""
         try:
             for task, is_completed in tasks:
                 queued_task = None if is_completed else queue.get(task.id)
@@ -117,7 +119,7 @@ class OutcomeReporter:
         self._send(task.fail, retry_in)
 
     def release(self, task: Task) -> None:
-        """Returns a task to its place, as if it had not been taken."""
+        """Returns a task to its position in the queue, without counting an attempt."""
         self._send(task.release)
 
     def _send(self, method: Any, *arguments: Any) -> None:
@@ -164,15 +166,15 @@ class SharedDelivery:
 
     @property
     def earlier_deliveries(self) -> int:
-        """How many times the message was delivered before, including before it was moved to the end of its
-        queue under a new id."""
+        """The total number of earlier deliveries of this message. It includes the deliveries from before any
+        move to the end of the queue."""
         before = self.value.get(REDELIVERED)
         return self.task.attempt - 1 + (before if isinstance(before, int) else 0)
 
     @property
     def is_stuck_at_head(self) -> bool:
-        """Whether the message keeps returning to the head of its queue, with no attempt limit to stop
-        that."""
+        """Whether the message has returned to the head of its queue too often, and no attempt limit will ever
+        remove it."""
         return self.task.attempt > DELIVERIES_BEFORE_MOVE and not self.outcomes.has_dead_letters
 
     @property
@@ -182,7 +184,8 @@ class SharedDelivery:
 
     @property
     def is_repetition(self) -> bool:
-        """Whether this process has already acknowledged the message, after losing it."""
+        """Whether this delivery is a duplicate of a message that this process acknowledged after its session
+        was lost."""
         return (
             bool(_late_acks)
             and (self.queue.name, self.task.id, headers_of(self.value).get("id")) in _late_acks
@@ -209,9 +212,9 @@ class SharedDelivery:
         self.outcomes.fail(self.task, backoff_ms(self.task.attempt) / 1000)
 
     def abandon(self) -> None:
-        """Returns the message to its queue because its channel is closing. Only a counted attempt marks it as
-        redelivered. With dead letters enabled the attempt is not counted, because worker restarts must not
-        create dead letters."""
+        """Returns the message to its queue because its channel is closing. Normally this counts as an
+        attempt, which marks the message as redelivered. If dead letters are enabled, it does not count,
+        because worker restarts must not create dead letters."""
         if self.outcomes.has_dead_letters:
             self.outcomes.release(self.task)
         else:
@@ -236,12 +239,13 @@ class Prefetcher:
         self._room = 0
         """How many more messages the consumer may receive, including those already in ``_taken``."""
         self._share = 0
-        """How much of ``_room`` this prefetcher asks the cluster for. The channel's other queues get the
-        rest."""
+        """The number of messages to prefetch, which is at most ``_room``. The channel's other queues prefetch
+        the remainder."""
         self._is_paused = False
         self.is_passed_over = False
-        """Whether this prefetcher had to return a message because the prefetch limit was reached. The channel
-        then reserves capacity for it, so its next call must not block."""
+        """Whether this prefetcher had to return a message because the channel's prefetch limit was reached.
+        If so, the channel reserves a prefetch slot for it. Its next call to the cluster must then be
+        non-blocking, so that the slot is not tied up."""
         self.refill: Callable[[], None] | None = None
         """A callback that makes the channel redistribute its free prefetch capacity."""
 
@@ -254,8 +258,9 @@ class Prefetcher:
         return SharedDelivery(self._outcomes, self._queue, self._taken.popleft())
 
     def allow(self, room: int | None, share: int | None = None) -> None:
-        """Sets how many more messages the consumer may receive; None means no limit. Surplus messages go back
-        to the queue. With ``share``, prefetches only that many."""
+        """Sets ``room``, the number of further messages that the consumer may receive; None means no limit.
+        Prefetched messages beyond that number go back to the queue. If ``share`` is given, prefetches at most
+        ``share`` messages."""
         self._room = BATCH_MAX if room is None else room
         self._share = self._room if share is None else share
         self._adjust_prefetch()

@@ -6,10 +6,10 @@
 | ``exchange/EXCHANGE/log`` | True once a local queue was bound: the exchange's log then gets each message |
 | ``exchange/EXCHANGE/binding/KEY/QUEUE`` | the time to live of the shared queue's messages |
 | ``queue/QUEUE`` | for each shared queue: its messages' time to live, and whether it is temporary |
-| ``temporary/QUEUE`` | how long it may be unused, since when it is, and the rules of ``make_temporary`` |
-| ``user/QUEUE/ID`` | whether the queue is local. It lives as long as the session of the queue's user |
+| ``temporary/QUEUE`` | its grace period, when it became unused, and the rules of ``make_temporary`` |
+| ``user/QUEUE/ID`` | whether the queue is local. The entry expires with the user's session |
 
-A publisher reads an exchange's bindings for each message, so it never misses a binding that exists.
+A publisher reads the exchange's bindings again for each message, so it never misses a new binding.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
 EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
 UNDECLARED_SECONDS: Final = 86_400.0
-"""How long messages wait in a queue that no program has declared."""
+"""How many seconds a queue and its messages are kept if no program has declared the queue."""
 REPLY_SECONDS: Final = 300.0
-"""Seconds for which a queue of ``rpc://`` results outlives the session of the process that reads it."""
+"""A queue of ``rpc://`` results is removed this many seconds after its reader's session has ended."""
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -53,12 +53,12 @@ class Route:
 
 
 def binding_matches(kind: str, pattern: str, key: str) -> bool:
-    """Whether a binding with ``pattern`` gets messages with ``key`` from an exchange of this type. In a
-    topic, ``*`` stands for one word and ``#`` for any number of words."""
+    """Whether a binding's ``pattern`` matches the routing key ``key``, on an exchange of type ``kind``. On a
+    topic exchange, ``*`` matches one word and ``#`` matches any number of words."""
     if kind != "topic":
         return kind == "fanout" or pattern == key
     words = key.split(".") if key else []
-    ends = {0}  # Each number of leading words that the pattern so far can match.
+    ends = {0}  # The possible counts of words matched so far.
     for part in pattern.split(".") if pattern else []:
         if part == "#" and ends:
             ends = set(range(min(ends), len(words) + 1))
@@ -97,16 +97,17 @@ class Topology:
         self._options: Final = options
         self._map: Final = client.sorted_map(f"{options.prefix}topology", pinned=True)
         self._exchanges: Final[dict[str, tuple[str, set[tuple[str, str]]]]] = {}
-        """The exchanges that this connection has declared: the type, and the keys and queues it has bound."""
+        """Maps each exchange that this connection has declared to its type and its bindings. A binding is a
+        (key, queue) pair."""
         self._declared: Final[dict[str, dict[str, Any]]] = {}
         """The shared queues that this connection has declared. A publish to one of them needs no read."""
         self._handles: Final[dict[str, WorkQueue]] = {}
         """The work queue handle of each shared queue that this connection has declared."""
         self._registrations: Final[dict[str, tuple[str, bool]]] = {}
-        """By queue: the map key and value of the entry that registers this connection as a user of the
-        queue."""
+        """This connection's registrations as a user of queues. Maps each queue to the key and the value of
+        its ``user/`` entry in the topology map."""
         self._expiry_rules: Final[dict[str, tuple[float, dict[str, bool]]]] = {}
-        """By queue: the arguments of :meth:`make_temporary`."""
+        """Maps each temporary queue to the arguments that :meth:`make_temporary` was last called with."""
 
     def work_queue(self, queue: str) -> WorkQueue:
         """Returns the work queue that holds a shared queue's messages."""
@@ -122,7 +123,7 @@ class Topology:
         return split_name(tasks.name)[1].removeprefix(f"{self._options.prefix}queue/")
 
     def queues(self) -> list[str]:
-        """Returns the shared queues, also those that have messages and are not declared yet."""
+        """Returns the names of all shared queues, including undeclared queues that have received messages."""
         return sorted({parts[0] for kind in ("queue", "temporary") for parts, _ in self._entries_under(kind)})
 
     def log(self, exchange: str) -> Log:
@@ -169,7 +170,7 @@ class Topology:
             self._map.put_if_absent(key, kind, timeout=self._options.timeout)
 
     def _declare_again(self, exchange: str) -> None:
-        """Repeats this connection's declarations of an exchange and its bindings, after a deletion or a
+        """Declares an exchange and this connection's bindings again, because they were deleted or lost in a
         restore from backup. kombu does not do that itself."""
         kind, bindings = self._exchanges[exchange]
         self._create_exchange(exchange, kind)
@@ -252,8 +253,9 @@ class Topology:
             return Route(to_log=True)
         if not queue:
             return Route()
-        # RabbitMQ drops a message for an undeclared queue. Here it waits for a consumer that starts later,
-        # but not forever: it may be a reply to a process that has exited.
+        # RabbitMQ drops a message for an undeclared queue. Quorate keeps the message for a consumer that
+        # starts later. But the queue must expire eventually, because the message may be a reply to a process
+        # that has exited.
         self._store_expiry_rule(queue, REPLY_SECONDS if is_reply_queue(queue) else UNDECLARED_SECONDS)
         return Route({queue: None})
 
@@ -272,15 +274,16 @@ class Topology:
             self._handles[queue], self._declared[queue] = handle, settings
 
     def declare_replies(self, queue: str, ttl: float | None, expires: float | None) -> None:
-        """Creates a queue of ``rpc://`` results. It stays for as long as this process, which may ask for a
-        result long after the connection has closed."""
+        """Creates a queue for ``rpc://`` results. The queue lives as long as this process, because the
+        process may ask for a result long after the connection has closed."""
         self.declare_queue(queue, ttl, is_temporary=True)
         keeper = keeper_of(self._client, self._options)
         keeper.make_temporary(queue, min(expires or REPLY_SECONDS, REPLY_SECONDS))
         keeper.sweeper.start()
 
     def adopt_queue(self, queue: str) -> None:
-        """Creates a shared queue for a consumer that does not declare it, so that no sweep removes it."""
+        """Declares a shared queue as permanent if no program has declared it. A consumer calls this so that
+        its queue is not removed as unused."""
         if queue not in self._declared and self._read_settings(queue) is None:
             self.declare_queue(queue, None, is_temporary=False)
 
@@ -346,10 +349,10 @@ class Topology:
             )
 
     def make_temporary(self, queue: str, grace: float, **rules: bool) -> None:
-        """Registers as a user of a shared queue, and lets a sweep remove the queue once it has had no user
-        for ``grace`` seconds. With ``needs_user``, exchanges skip the queue while it has no user. With
-        ``if_empty``, it stays while it has messages. Also runs a sweep, which removes other expired
-        queues."""
+        """Marks a shared queue as temporary, and registers this connection as one of its users. A later sweep
+        removes the queue once it has had no user for ``grace`` seconds. With ``needs_user``, exchanges skip
+        the queue while it has no user. With ``if_empty``, the queue is not removed while it has messages.
+        This method also runs a sweep, which removes other expired queues."""
         if self._expiry_rules.get(queue) != (grace, rules):
             self.register_user(queue, is_local=False)
             self._store_expiry_rule(queue, grace, **rules)
@@ -373,8 +376,8 @@ class Topology:
                 self._replace(key, rule, {**rule, "unused": now})
             elif now - unused_since > rule["grace"]:
                 settings = self._read_settings(queue)
-                # Such a queue's settings mark it as permanent, so that sweeps by older releases leave it
-                # alone.
+                # A queue with the `if_empty` rule is marked permanent in its settings, so that older releases
+                # do not sweep it. So check this rule before the settings.
                 if rule.get("if_empty"):
                     if self._is_empty(queue) and self._replace(key, rule, rule):
                         self.delete_queue(queue)
@@ -401,8 +404,8 @@ class Topology:
 
 
 class TopologyKeeper(Topology):
-    """A process-wide view of the topology. It removes unused queues, and stays registered as a user of the
-    queues that must outlive a connection."""
+    """A view of the topology that lives as long as the process. It periodically removes unused queues. It
+    also stays registered as a user of each queue that must outlive the connection that declared it."""
 
     def __init__(self, client: Client, options: Options) -> None:
         super().__init__(client, options)

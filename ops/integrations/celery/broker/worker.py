@@ -1,9 +1,10 @@
-"""Prepares a Celery worker: lets it use a quota's reserve, and makes it acknowledge a task before the task
-begins.
+"""Sets up a Celery worker for Quorate. The worker may use the reserve of its namespace's quota, and it
+acknowledges each task before the task begins.
 
-Celery leaves an early acknowledgement to its event loop, and begins the task at once. A task that blocks that
-loop, holds the GIL or kills its worker would then run again. So the acknowledgement is sent when the pool
-accepts the task, and the task waits for the cluster's answer.
+By default, Celery queues the acknowledgement on its event loop, and begins the task at once. If the task
+blocks that loop, holds the GIL or kills its worker, the acknowledgement is never sent and the task runs
+again. So this module sends the acknowledgement as soon as the pool accepts the task. The task then waits for
+the cluster's answer.
 
 The task may be in a forked process. So each task gets a serial number, and the worker writes that number into
 shared memory when the answer arrives.
@@ -28,8 +29,8 @@ from quorate.ops.integrations.celery.patches import patch_request, patch_worker
 from quorate.ops.integrations.clients import use_quota_reserve
 
 WAIT_SECONDS: Final = 10.0
-"""After this many seconds, a task begins without the cluster's confirmation of its acknowledgement. The
-acknowledgement may have taken effect, so not running the task could lose it."""
+"""The longest time, in seconds, that a task waits for the cluster to confirm its acknowledgement. After that,
+the task begins anyway. Skipping the task could lose it, because the acknowledgement may have taken effect."""
 _PAUSE_SECONDS: Final = 0.0003
 _POOL_LIMITS: Final = ("timeout", "soft_timeout")
 _SLOTS: Final = 1 << 16
@@ -53,7 +54,7 @@ def prepare(driver: str) -> None:
 
 
 def _on_init(sender: Any, **_: Any) -> None:
-    if isinstance(sender, Worker):  # Any other worker is embedded, and shares its process with producers.
+    if isinstance(sender, Worker):  # Other workers are embedded in an application.
         use_quota_reserve()
 
 
@@ -86,7 +87,7 @@ def _on_accepted(reference: ref[Any], serial: int, pid: int, *other_args: Any) -
     if request is None:
         return
     channel, tag = request.message.channel, request.message.delivery_tag
-    # Raising only stops a task that runs in this process.
+    # Raising can stop the task only if it runs in this process, not in a pool process.
     if pid == os.getpid() and not channel.deliveries.holds(tag):
         raise BrokerUnavailable(f"the task {request.id} has returned to its queue before it began")
     channel.deliveries.acknowledge(tag, partial(_record_confirmation, serial))

@@ -5,18 +5,18 @@ A chord has four entries in the map of results, whose keys begin with the chord'
 - ``.header``: the ids of the header's tasks, nested as their groups are.
 - ``.added``: the ids of tasks that ``Task.add_to_chord`` has added.
 - ``.size``: how many tasks the header has; ``SENDING`` until the sender knows it, and ``DONE`` at the end.
-- ``.count``: how many distinct tasks have finished, in the low 32 bits. The high bits are random, and tell
-  apart the runs of a chord that is sent again under the same id.
+- ``.count``: how many distinct tasks have finished, in the low 32 bits. The high bits are a random run id. It
+  changes if the chord is sent again under the same id.
 
-The body gets the results from the tasks' own entries. But such an entry keeps its first success, which may
-belong to an earlier task with the same id. The chord then gets its own copy of the new result.
+The body gets the results from the tasks' own entries. But a stored success is never overwritten, and it may
+come from an earlier task with the same id. In that case the chord stores its own copy of the new result.
 
-A chord expires only if none of its tasks finishes for ``result_chord_expires``. To renew all its entries and
-results after each task would take quadratic time. So they live ``TTL_SLACK_FACTOR`` times as long, and a
-worker renews them when it counts a task and finds that this extra time is used up.
+A chord expires only if none of its tasks finishes for ``result_chord_expires``. Renewing all its entries and
+results after each task would take quadratic time. So their time to live is ``TTL_SLACK_FACTOR`` times that
+setting. When a worker counts a task, it renews them only if the extra time is used up.
 
-A worker that finds the count complete locks the chord, sends the body, and only then marks the chord as done.
-So if it dies in between, the task's next run sends the body.
+When a worker sees that all tasks have finished, it locks the chord, sends the body, and only then marks the
+chord as done. If the worker dies in between, its task runs again, and that run sends the body.
 """
 
 from __future__ import annotations
@@ -68,33 +68,38 @@ def ids_in(shape: Shape) -> Iterator[str]:
 
 
 def copy_key(key: str, run: int, task_id: str) -> str:
-    """Returns the key of a result that only this run of a chord uses."""
+    """Returns the key for a chord's private copy of a task's result. ``run`` identifies one sending of the
+    chord."""
     return f"{key}.copy.{run}.{task_id}"
 
 
 def ignored_key(key: str, task_id: str) -> str:
-    """Returns the key of a result that Celery does not store, but that the chord's body needs."""
+    """Returns the key under which a chord keeps the result of a task with ``ignore_result``. The chord's body
+    still needs that result."""
     return f"{key}.result.{task_id}"
 
 
 def forgotten_key(key: str, task_id: str) -> str:
-    """Returns the key of a result that a program has forgotten while its chord was running."""
+    """Returns the key under which a running chord keeps a result that the program has removed with
+    ``forget()``."""
     return f"{key}.forgotten.{task_id}"
 
 
 def with_slack(ttl: float | None) -> float | None:
-    """Returns the time to live of a chord's entries for the setting ``result_chord_expires``."""
+    """Returns the time to live for a chord's entries: ``ttl`` (from ``result_chord_expires``) plus a margin
+    that makes renewals rare."""
     return None if ttl is None else time_to_live(TTL_SLACK_FACTOR * ttl)
 
 
 class Chords:
-    """The chords of one map. Threads can share it."""
+    """Stores and tracks chords in one result map. Threads can share an instance."""
 
     def __init__(
         self, large: LargeMap, ask: Caller, store: Caller, ttl: float | None, task_key: Callable[[str], str]
     ) -> None:
-        """``ask`` wraps the cluster calls of the process that sends a chord, and ``store`` wraps those of
-        workers. ``task_key`` returns the key of a task's own entry."""
+        """``ask`` and ``store`` are wrappers that call the cluster with retries. The process that sends a
+        chord uses ``ask``, and workers use ``store``. ``task_key`` maps a task's id to the key of its
+        result."""
         self._large_map: Final = large
         self._entries: Final = large.map
         self._call_as_sender: Final = ask
@@ -102,8 +107,9 @@ class Chords:
         self._ttl: Final = with_slack(ttl)
         self._task_key: Final = task_key
         self._size_cache: Final[dict[tuple[str, int], tuple[int, float]]] = {}
-        """By chord key and run: the chord's size, and the monotonic time at which to renew the chord. A chord
-        only grows, so until that time a count below the cached size needs no read."""
+        """Maps (chord key, run) to the chord's size and to the monotonic time at which to renew the chord. A
+        chord's size never shrinks. So if the count of finished tasks is below the cached size and no renewal
+        is due, the worker need not read the chord."""
 
     def begin(self, key: str, header: Shape) -> None:
         """Stores a chord before its first task is sent. A chord that is sent again counts from zero."""
@@ -134,16 +140,17 @@ class Chords:
         return self._call_as_sender(self._entries.get, f"{key}.size") not in (None, DONE)
 
     def result_key_functions(self, key: str, run: int) -> list[Callable[[str], str]]:
-        """Returns functions that map a task's id to a key that may hold its result, in order of
-        precedence."""
+        """Returns one function for each place where a task's result may be stored, in lookup order. Each
+        function maps a task id to a key."""
         task_key = self._task_key
         return [partial(copy_key, key, run), partial(ignored_key, key), task_key, partial(forgotten_key, key)]
 
     def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
-        """Lets ``store`` put a task's result under its :func:`copy_key`, unless the task is counted already.
-        Call :meth:`count` afterwards."""
-        # Only counting reveals whether the task has run before, and the copy must exist by then. The lock
-        # keeps the chord's body from seeing the copy of a task that ran twice.
+        """Saves the chord's private copy of a task's result, by calling ``store`` with the :func:`copy_key`.
+        Keeps no copy if the task was already counted. Call :meth:`count` afterwards."""
+        # We learn whether the task has run before only by counting it, but the copy must be stored before the
+        # count. So store it first, and remove it if this was a repeat. The lock hides that temporary copy
+        # from the chord's body.
         with self._hold_lock(key):
             run = (self._read(key, "count")[0] or 0) // RUN_MULTIPLIER
             result_key = copy_key(key, run, task_id)
@@ -153,7 +160,8 @@ class Chords:
                     self._call_as_worker(self._large_map.remove, result_key)
 
     def _count_and_detect_repeat(self, key: str, task_id: str) -> bool:
-        """Counts a task, and returns whether an earlier run of the task was certainly counted already."""
+        """Counts a task. Returns True only if it is certain that an earlier run of the task was already
+        counted."""
         attempts = 0
 
         def add(timeout: float | None) -> bool:
@@ -165,8 +173,8 @@ class Chords:
         return not self._call_as_worker(add) and attempts == 1
 
     def count(self, key: str, task_id: str, finish: Callable[[int, Shape | None], object]) -> None:
-        """Counts a finished task once. After the last one, calls ``finish`` with the run and the header,
-        which is None if the chord has expired."""
+        """Counts a finished task; repeated calls for one task count once. When all tasks have finished, calls
+        ``finish`` with the chord's run id and header. The header is None if the chord has expired."""
         total = self._call_as_worker(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
         run, count = divmod(total.count, RUN_MULTIPLIER)
         known_size, renew_at = self._size_cache.get((key, run), (0, 0.0))
@@ -195,8 +203,8 @@ class Chords:
         return now + slack
 
     def _seconds_until_renewal(self, key: str) -> float:
-        """Returns the seconds until a chord must be renewed, judged by its header, which is its oldest
-        entry."""
+        """Returns the seconds until a chord must be renewed. Computes that from the time to live of the
+        header, which is the chord's oldest entry."""
         if self._ttl is None:
             return math.inf
         ttl_left: float = self._call_as_worker(self._entries.ttl, f"{key}.header") or 0.0
@@ -208,11 +216,12 @@ class Chords:
             ids = list(ids_in([*_unpack(header), *(added or [])]))
             results = [key_of(one) for key_of in self.result_key_functions(key, run) for one in ids]
             self._call_as_worker(self._extend_ttls, [f"{key}.size", f"{key}.count", f"{key}.added", *results])
-            # Last, so that if this worker dies midway, another one repeats the renewal.
+            # Renew the header last. If this worker dies midway, another worker then repeats the renewal.
             self._call_as_worker(self._extend_ttls, [f"{key}.header"])
 
     def _extend_ttls(self, keys: list[str], timeout: float | None) -> None:
-        """Raises the time to live of these entries to the chord's, if they would expire earlier."""
+        """Extends the time to live of these entries to that of the chord. Entries that already live longer
+        are unchanged."""
         call_for_each: Any = partial(call_each, self._large_map.client, CONCURRENT_CALLS, timeout=timeout)
         values: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
         keys_with_ttls = zip(values, call_for_each(self._entries.ttl, zip(values)), strict=True)
@@ -274,11 +283,12 @@ def _unpack(packed: bytes) -> Shape:
 
 
 def guard_chord_task(request: Any, **_: Any) -> None:
-    """Makes sure that a chord's task is counted even if its process dies after storing its result. Handles
-    the ``task_received`` signal.
+    """Handles the ``task_received`` signal. Makes sure that a chord's task is counted as finished, even if
+    its process dies just after storing the result.
 
-    Celery does not run such a task again in two cases: if the worker outlives its pool process, and with
-    ``worker_deduplicate_successful_tasks``. The chord would never end, so the main process counts the task.
+    Normally Celery runs such a task again, and that run counts it. But Celery does not rerun it if only the
+    pool process died, or if ``worker_deduplicate_successful_tasks`` is set. The chord would then never end,
+    so the worker's main process counts the task.
     """
     if not request.chord or not hasattr(request.task.backend, "count_if_succeeded"):
         return

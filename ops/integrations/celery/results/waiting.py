@@ -1,4 +1,4 @@
-"""Watches the result entries of only those tasks that one call waits for."""
+"""Waits for task results by watching only the map entries of the awaited tasks."""
 
 from __future__ import annotations
 
@@ -26,8 +26,9 @@ KeyValues = list[tuple[str, Any]]
 class KeyFollower:
     """Reports the values of keys until the caller marks each key as finished, with :meth:`mark_finished`.
 
-    It reads all keys once. Then it watches the first ``window`` unfinished ones, and moves on as they finish.
-    It reads keys in a batch before it watches them, so a finished task costs no watch.
+    It reads all keys once. Then it watches up to ``window`` unfinished keys at a time. As those keys finish,
+    it watches the next ones. It reads each batch of keys before it watches them, so an already finished task
+    needs no watch.
 
     Only the caller's thread changes this object. The client's thread puts callbacks (steps) into the inbox,
     and the caller's thread runs them."""
@@ -43,9 +44,9 @@ class KeyFollower:
         self._reported: Final[dict[str, Any]] = {}
         self._pending_read: Future[Any] | None = None
         self._read_ahead = len(self._unwatched)
-        """How many keys the next read fetches beyond those that fit in the watch window. This grows while
-        reads find finished tasks, so that a caller that lags behind the workers catches up in few round
-        trips."""
+        """The number of extra keys that the next read fetches, beyond those that fit in the watch window. It
+        grows while reads keep finding finished tasks. A caller that lags behind the workers thus catches up
+        in few round trips."""
         self._paused_until = 0.0
         self.has_read = False
         """Whether the cluster has answered the first read."""
@@ -62,8 +63,8 @@ class KeyFollower:
         self._unwatch(key)
 
     def changes(self, seconds: float) -> Iterator[tuple[str, Any]]:
-        """Waits at most ``seconds`` for the next read or watch to report, and yields the keys and values that
-        changed, if any. Raises any ``QuorateError`` that a retry cannot overcome."""
+        """Waits at most ``seconds`` for a read result or a watch event. Yields (key, value) for each key that
+        changed, if any. Raises a ``QuorateError`` if retrying would not help."""
         pause = self._paused_until - time.monotonic()
         if pause <= 0:
             self._read_next()
@@ -78,7 +79,7 @@ class KeyFollower:
                 yield key, value
 
     def _read_next(self) -> None:
-        """Starts to read the next keys, once half of the window is free."""
+        """Starts to read the next batch of keys, if at most half of the allowed watches are in use."""
         if self._pending_read is None and self._unwatched and len(self._watches) <= self._window // 2:
             count = self._window - len(self._watches) + self._read_ahead
             keys: list[str] = []
