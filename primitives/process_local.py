@@ -9,12 +9,13 @@ T = TypeVar("T")
 
 
 class ProcessLocal(Generic[T]):
-    """A value for each process, as ``threading.local`` has one for each thread. A forked child begins without
-    a value. The child keeps a hidden reference to its parent's value, so that no finalizer touches resources
-    that the two processes share.
+    """Holds a separate value for each process, as ``threading.local`` does for each thread. A forked child
+    begins without a value. The child keeps a hidden reference to its parent's value, so that no finalizer
+    touches resources that the two processes share.
 
-    Any thread may call the methods. They take no lock, which a fork could copy while it is held. They compare
-    process ids, because a server that forks in C may skip the hooks of ``os.register_at_fork``.
+    Any thread may call the methods. The methods take no lock, because a fork could copy a lock while it is
+    held. They compare process ids, because a server that forks in C may skip the hooks of
+    ``os.register_at_fork``.
     """
 
     def __init__(self) -> None:

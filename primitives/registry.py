@@ -1,4 +1,5 @@
-"""The types of primitives, one line each; see ``docs/develop/adding-a-type.md``.
+"""The registry of all types of primitives, with one entry for each type; see
+``docs/develop/adding-a-type.md``.
 
 Modules are imported when they are first used, so that a client loads only the handles that it uses.
 """
@@ -15,8 +16,9 @@ if TYPE_CHECKING:
 
 
 class PrimitiveType(NamedTuple):
-    """A type called ``high_water`` has the handle ``HighWater`` in ``types/high_water/handle.py``, and the
-    state machine ``HighWaterMachine`` in ``machine.py`` beside it."""
+    """Describes one type of primitive. Its name determines where its code is. For example, a type called
+    ``high_water`` has the handle ``HighWater`` in ``types/high_water/handle.py``, and the state machine
+    ``HighWaterMachine`` in ``machine.py`` beside it."""
 
     name: str
     """The type's name. It is also the name of the client's method that opens the type, and of its CLI command
@@ -38,8 +40,8 @@ class PrimitiveType(NamedTuple):
 
     @property
     def commands(self) -> str:
-        """The name of the type's CLI command group. With underscores for hyphens, it is also the name of its
-        module in ``ops/commands/data/types``."""
+        """The name of the type's CLI command group. The group's module in ``ops/commands/data/types`` has the
+        same name, with underscores in place of hyphens."""
         return self.command or self.name.replace("_", "-")
 
     @property
@@ -187,7 +189,7 @@ TYPES: Final = (
 
 
 def machines() -> dict[int, Machine]:
-    """Returns a new state machine of each type, including the catalog, by the type's number."""
+    """Creates a new state machine for each type, including the catalog. Returns them by type number."""
     from quorate.primitives.host.partitions.catalog import CatalogMachine
 
     machine_by_type: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}

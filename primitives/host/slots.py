@@ -1,9 +1,9 @@
-"""Tracks the slots of a group: which it serves at which epoch, and the clocks of those that came from other
-groups.
+"""Tracks which slots a group serves, and at which epoch. Also tracks the clocks of the slots that came from
+other groups.
 
-Rows never change when their slot moves. So a moved slot has a time of its own, which continues from its time
-in the previous group, timers of its own, and its own numbers of sessions. Times and timers are translated
-here.
+Rows never change when their slot moves. So a moved slot has its own clock, its own timers and its own session
+numbers. Its clock continues from the slot's time in the previous group. This module translates between slot
+time and group time.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.primitives.wire.records import U16, U32, U64, decode_slots, encode_slots
 
 _MOVED: Final = struct.Struct(">IBqQ")
-"""The layout of the row of a slot that has moved: its epoch, its state (``_OWNED`` or ``_GONE``), the offset
-of its clock, and the revision at which it arrived. The row of a slot that the group had from the start has
-only the epoch."""
+"""The layout of a moved slot's row: its epoch, its state (``_OWNED`` or ``_GONE``), the offset of its clock,
+and the revision at which it arrived. If the group has owned a slot from the start, the slot's row has only
+the epoch."""
 TIMERS_PER_SWEEP: Final = 500
 """The maximum number of timers that one call of :meth:`Slots.sweep` examines."""
 _OWNED: Final = 1
@@ -88,13 +88,14 @@ class Slots:
 
     def __init__(self, tables: Tables, rows: Rows, timers_created: int, version: int) -> None:
         self.version = version
-        """Grows whenever the group gets or gives up slots. Replicated."""
+        """A counter that rises whenever the group gains or gives up slots. It is replicated."""
         self._tables: Final = tables
         self._host_tables: dict[int, BufferedTable] = {}
         """The tables OWNED and FROZEN by number. They are created on the first write, since most groups never
         change their slots."""
         self.timers: Final = Timers(tables, TimerCount(timers_created))
-        """The timers of the group itself, and of all slots that it had from the start."""
+        """The group's main timer table. It holds the timers of the group itself, and of all slots that the
+        group has owned from the start."""
         self._parked: Final[dict[int, Timers]] = {}
         """For each frozen slot that has never moved: the timers that became due during the freeze. They fire
         if the slot thaws."""
@@ -110,7 +111,8 @@ class Slots:
         """The sessions in each slot that came from another group. Invariant:
         ``sessions.keys() == moved.keys()``."""
         self.departed_epochs: Final[dict[int, int]] = {}
-        """The last epochs of slots that left, so that a late record of an old move cannot bring them back."""
+        """The last epoch of each slot that has left the group. It is kept so that a late record of an old
+        move cannot bring the slot back."""
         self.frozen: Final[dict[int, FrozenSlots]] = {}
         """The slots that the group owns but does not serve, by the id of the move that takes them away."""
         self.changed_slots: Final[dict[int, None]] = {}
@@ -332,8 +334,9 @@ class Slots:
         return read_timer(row)
 
     def sweep(self, after: bytes) -> bytes | None:
-        """Scans up to ``TIMERS_PER_SWEEP`` of the group's timers whose keys follow ``after``, and removes
-        those whose slots have left the group. Returns the key to continue after, or None at the end."""
+        """Examines up to ``TIMERS_PER_SWEEP`` of the group's timers, starting after the key ``after``.
+        Removes each timer whose slot has left the group. Returns the key to continue after, or None at the
+        end."""
         rows = list(islice(self.timers.rows(after), TIMERS_PER_SWEEP))
         for handle, row in rows:
             slot = timer_slot(row)

@@ -1,4 +1,5 @@
-"""The timers of a group. They fire in the order of their deadlines, then of their creation.
+"""The timers of a group. They fire in the order of their deadlines. Timers with equal deadlines fire in the
+order of their creation.
 
 Each timer is a row; only the first deadline is in memory. Deadlines are absolute log times. A slot that came
 from another group has timers of its own, in the slot's time.
@@ -21,8 +22,8 @@ _HANDLE: Final = struct.Struct(">QQ")
 _DEADLINE: Final = struct.Struct(">Q")
 HANDLE_BYTES: Final = _HANDLE.size
 _USER_TIMER_BIT: Final = 1 << 63
-"""The bit in a timer's number that marks timers of users' state machines, which are numbered independently of
-the group's counter."""
+"""The bit in a timer's number that marks a timer of a user-written state machine. Such timers do not take
+their numbers from the group's counter."""
 _REVISION_BITS: Final = 47
 _WRITES_BITS: Final = 16
 
@@ -70,14 +71,14 @@ class Timers:
         """Whether ``_first`` is up to date. If so, ``_first`` is the earliest timer's handle, or None if
         there is no timer."""
         self._scan_start = b""
-        """The key at which scans start. Invariant: ``_from <= handle`` for every timer."""
+        """The key at which scans start. Invariant: ``_scan_start <= handle`` for every timer."""
         self._builtin_scan_start = b""
-        """The start key for scans that skip the timers of users' state machines. Invariant: ``_counted_from
-        <= handle`` for every other timer."""
+        """The start key for scans that skip the timers of user-written state machines. Invariant:
+        ``_builtin_scan_start <= handle`` for all timers that these scans return."""
 
     def init_first(self, first: bytes | None) -> None:
-        """Tells a new object the handle of the earliest stored timer, or None if there is none. That saves
-        :meth:`first_ms` a seek."""
+        """Sets the handle of the earliest stored timer, right after this object is created. ``first`` is None
+        if there is no timer. This saves a seek in :meth:`first_ms`."""
         self._is_first_known = True
         if first is not None:
             self._set_first(first)
@@ -113,8 +114,9 @@ class Timers:
         timers on different replicas, which would then shift the keys of all other timers. So this key is
         built from the command's ``revision``, and the counter does not change.
 
-        The key ends with ``owner``. Without that, state machines overwrite each other's timers when the end
-        of a session calls them at one revision, and an imported key may equal a new one.
+        The key ends with ``owner``. Without it, keys could collide in two ways. The end of a session calls
+        several state machines at the same revision, so they could overwrite each other's timers. And the key
+        of an imported timer could equal a new key.
         """
         write_index = min(len(self._undo), (1 << _WRITES_BITS) - 1)
         number = _USER_TIMER_BIT | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | write_index
@@ -126,8 +128,8 @@ class Timers:
     def arm_unnumbered(self, deadline_ms: int, target: bytes, payload: bytes) -> None:
         """Creates a timer for housekeeping on a user's state machine, such as removing its old events.
 
-        Diverged replicas may differ in such timers, so these must affect neither the group's count of timers
-        nor its revision. The timer's key is therefore made unique by a hash of ``payload``.
+        Diverged replicas may differ in such timers, so these timers must affect neither the group's count of
+        timers nor its revision. The timer's key is therefore made unique by a hash of ``payload``.
         """
         handle = _HANDLE.pack(deadline_ms, _USER_TIMER_BIT | xxh3_64_intdigest(payload))
         self.take(handle, target + payload)
@@ -216,7 +218,8 @@ class Timers:
 
 
 def is_user_timer(handle: bytes) -> bool:
-    """Whether a timer belongs to a user's state machine; see :meth:`Timers.arm_apart`."""
+    """Whether the timer with this handle belongs to a user-written state machine; see
+    :meth:`Timers.arm_user_timer`."""
     return handle[_DEADLINE.size] >= 0x80
 
 

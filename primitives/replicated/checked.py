@@ -10,7 +10,8 @@ from quorate.primitives.wire.operations import Operation
 
 
 class CheckedMachine(Machine):
-    """The base class of new types: ``execute`` and ``read`` get only requests that ``OPERATIONS`` permits.
+    """The base class for new types of primitives. It validates each request against ``OPERATIONS``, so
+    ``execute`` and ``read`` get only valid requests.
 
     The descriptions in ``OPERATIONS`` thus decide what a log entry does, so their argument ranges must not
     change once released.

@@ -1,7 +1,8 @@
-"""A gate: deferred commands that wait for the same event, which answers them all.
+"""A gate holds deferred commands that wait for the same event. When the event occurs, the gate opens and
+answers them all.
 
-Latches and barriers use it. The event answers a batch of the waiters, and a timer answers the rest. An event
-answers only the commands that wait at that moment; later ones wait for the next event.
+Latches and barriers use gates. The event answers a batch of the waiters, and a timer answers the rest. An
+event answers only the commands that wait at that moment; later ones wait for the next event.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ from quorate.primitives.wire.records import U64
 GATE_TABLES: Final = 3
 """The number of tables that a gate uses."""
 PASSED: Final = struct.Struct(">QI")
-"""The answer to a waiter: its ticket, which is the revision of its command, and its index among the waiters
-that the same event released."""
+"""The layout of the answer to a waiter. It has the waiter's ticket (the revision of its command), and the
+waiter's index among all waiters that the same event released."""
 
 _STATE: Final = struct.Struct(">QI")
 _TIMER_PAYLOAD: Final = struct.Struct(">BQQI")
@@ -29,18 +30,18 @@ _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait here")
 
 
 class _State(NamedTuple):
-    """The one row of a gate's first table."""
+    """A gate's counters, stored as the only row of its first table."""
 
     opened: int = 0
-    """The gate has opened for all tickets up to this revision, though their waiters may not be answered
-    yet."""
+    """The revision at which the gate last opened. All waiters that arrived up to this revision are released,
+    though some may not have been answered yet."""
     waiting: int = 0
-    """The number of waiters with later tickets."""
+    """The number of waiters that arrived after the gate last opened."""
 
 
 class Gate:
-    """A gate in ``GATE_TABLES`` tables from ``first`` on. The payloads of its timers begin with
-    ``timer``."""
+    """Holds waiting commands until an event releases them all. The gate uses ``GATE_TABLES`` tables, starting
+    at the table number ``first``. The payloads of its timers begin with the prefix ``timer``."""
 
     __slots__ = ("_states_table", "_timer_prefix", "_wait_queue")
 
@@ -70,13 +71,14 @@ class Gate:
             self._answer_waiters(ctx, code, state.opened, ctx.revision, 0)
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
-        """Handles the gate's timer: answers the next batch of the waiters for which the gate has opened."""
+        """Handles the gate's timer: answers the next batch of released waiters."""
         code, after, last, index = _TIMER_PAYLOAD.unpack_from(payload, len(self._timer_prefix))
         self._answer_waiters(ctx, code, after, last, index)
 
     def drop_session(self, ctx: Context, session: int) -> tuple[list[int], bool]:
-        """Removes a batch of an ended session's waiters. Returns a pair: the tickets of the removed waiters
-        for which the gate had not opened, and whether the session has no waiter left."""
+        """Removes a batch of an ended session's waiters. Returns a pair. The first item lists the tickets of
+        the removed waiters that the gate had not released yet. The second is True if the session has no
+        waiter left."""
         entries = self._wait_queue.drop_session(ctx, session)
         return self._uncount_waiters(ctx, entries), len(entries) < SLICE_WAITERS
 
@@ -106,8 +108,8 @@ class Gate:
         ctx.arm(0, self._timer_prefix + _TIMER_PAYLOAD.pack(code, after, last, index))
 
     def _uncount_waiters(self, ctx: Context, entries: list[WaitQueueEntry]) -> list[int]:
-        """Subtracts removed waiters from the count, and returns the tickets of those for which the gate had
-        not opened."""
+        """Subtracts the removed waiters in ``entries`` from the count of waiters. Only waiters that the gate
+        had not released yet are counted. Returns their tickets."""
         state = self._load_state(ctx)
         tickets = [int(U64.unpack(entry.place)[0]) for entry in entries]
         tickets = [ticket for ticket in tickets if ticket > state.opened]

@@ -2,9 +2,9 @@
 
 A client cannot renew a lease while the group has no leader, or its leader is frozen or commits nothing. It
 also needs time to find the cluster again. So from feature level 9 on, each record that fires timers says how
-long its leader has served without such an outage. If there was one since a lease's last renewal, the lease's
-time to live starts again at the end of the outage. This happens when the lease's timer fires, so an election
-costs nothing for each lease.
+long its leader has served without such an outage. If there was an outage since a lease's last renewal, the
+lease's time to live starts again at the end of the outage. This happens when the lease's timer fires, so an
+election costs nothing for each lease.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ GRACES_MAX: Final = 2
 """The number of grace periods that a lease gets between renewals. The limit keeps repeated elections from
 extending an abandoned lease forever."""
 GRACE_MS_MAX: Final = 300_000
-"""A grace period restarts at most this much of the time to live. That is enough for a client to connect."""
+"""The maximum part of a lease's time to live that a grace period restores. That is enough time for a client
+to connect."""
 FIND_LEADER_MS: Final = 1000
 """Added to each grace period, so that the client can find the new leader."""
 

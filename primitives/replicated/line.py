@@ -1,8 +1,8 @@
 """A queue of deferred commands that wait for something, in two tables of a partition.
 
-A waiter's *place* is the key that orders it in the queue. One table maps places to waiters, the other waiters
-to places. A waiter's id begins with the number of its session, so the waiters of an ended session are found
-quickly. Each waiter counts as a hold of its session.
+A waiter's *place* is the key that orders it in the queue. One table maps places to waiters, and the other
+table maps waiters to places. A waiter's id begins with the number of its session, so the waiters of an ended
+session are found quickly. Each waiter counts as a hold of its session.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from quorate.primitives.wire.records import U64
 WAITER_BYTES: Final = 18
 """The length of a waiter's id, as ``Context.defer`` returns it."""
 SLICE_WAITERS: Final = 100
-"""The number of an ended session's waiters that one command removes or skips."""
+"""The maximum number of an ended session's waiters that one command removes or skips."""
 WAITERS_MAX: Final = 100_000
-"""A wait queue with this many waiters refuses further ones with OVERLOADED."""
+"""The maximum number of waiters in a wait queue. Further waiters are refused with OVERLOADED."""
 
 
 class WaitQueueEntry(NamedTuple):
@@ -77,8 +77,8 @@ class WaitQueue:
         return None if place_and_row is None else _decode_entry(*place_and_row)
 
     def remove(self, ctx: Context, entry: WaitQueueEntry) -> None:
-        """Removes a waiter from the queue. Its hold on the session stays: the caller either releases the
-        hold, or keeps it for the grant that the waiter receives."""
+        """Removes a waiter from the queue. The session's hold for this waiter stays: the caller either
+        releases the hold, or keeps it for the grant that the waiter receives."""
         ctx.table(self._entries_table).delete(entry.place)
         ctx.table(self._places_table).delete(entry.waiter)
 

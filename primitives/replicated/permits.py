@@ -1,10 +1,11 @@
-"""Permits that sessions hold, and the queue of requests for them, for semaphores and read-write locks.
+"""Implements the permits of semaphores and read-write locks: the permits that sessions hold, and the queue of
+waiting requests.
 
 A partition has a number of permits. A grant takes some of them, until it is released or its session ends.
 Requests are served in the order in which they came, so later small requests do not overtake a large one.
 
-The log entry that ends a session frees its permits: the first request that needs them reclaims them, unless
-the session's cleanup has already done so.
+The log entry that ends a session frees its permits: the first request that needs these permits reclaims them,
+unless the session's cleanup has already done so.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
 
 SLICE_GRANTS: Final = 100
-"""The maximum number of grants that one command makes, or removes for an ended session."""
+"""The maximum number of grants that one command may hand out, or may remove for an ended session."""
 GRANTS_PER_REVISION: Final = 256
-"""A token is ``revision * GRANTS_A_REVISION + index``, from the granting command's revision and the grant's
-index in that command."""
+"""The number of fencing tokens that each revision provides. A token is ``revision * GRANTS_PER_REVISION +
+index``, where ``revision`` is that of the granting command, and ``index`` counts that command's grants."""
 
 GRANT: Final = struct.Struct(">QQ")
 """The key of a grant: the session's number and the token."""
@@ -61,17 +62,18 @@ class PermitsState(NamedTuple):
 
 
 class Permits:
-    """The permits of a partition, in its tables 0 to 4. The only timer is that of :meth:`serve`."""
+    """Manages the permits of a partition, in the partition's tables 0 to 4. The only timer is the one that
+    :meth:`serve` arms."""
 
     __slots__ = ("_grants_table", "_limit", "_sessions_table", "_wait_queue")
 
     def __init__(self, limit: int) -> None:
-        """``limit`` is the number of permits unless the configuration has another one."""
+        """``limit`` is the default number of permits. The primitive's configuration may override it."""
         self._limit: Final = limit
         self._grants_table: Final = 1
-        """:data:`GRANT` → the number of permits."""
+        """The number of the table that maps each grant's key (:data:`GRANT`) to its number of permits."""
         self._sessions_table: Final = 2
-        """Session → the permits of all its grants."""
+        """The number of the table that maps each session to the total permits of all its grants."""
         self._wait_queue: Final = WaitQueue(3)
         """The waiting requests. Each is ordered by its ticket, which is the revision of its command, and
         stores the number of permits that it wants."""
@@ -186,15 +188,16 @@ class Permits:
         return self.state(view).waiting > 0 or permits > self.count_free(view)
 
     def find_blocking_holder(self, view: View) -> int | None:
-        """Returns the session of any grant, for which a deletion must wait, or None if there is no grant."""
+        """Returns the session that holds any one of the grants, or None if there is no grant. A deletion must
+        wait for that session."""
         for key, _ in view.view(self._grants_table).scan():
             return int(U64.unpack_from(key)[0])
         return None
 
     def claims(self, view: View) -> Iterator[tuple[int, bool, int, int]]:
-        """Iterates over the grants of live sessions, and then over their waiting requests. Yields the
-        session, whether it waits, the number of permits, and the grant's token or the request's sequence
-        number."""
+        """Iterates over the grants of live sessions, and then over their waiting requests. Each item is
+        (session, whether it waits, number of permits, id). The id is a grant's token, or a waiting request's
+        sequence number."""
         for key, row in view.view(self._grants_table).scan():
             session, token = GRANT.unpack(key)
             if view.is_alive(session):

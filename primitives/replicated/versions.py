@@ -1,10 +1,11 @@
 """Stores the entries of ``kv`` and ``etcd`` key spaces, and their versions at earlier revisions.
 
-An entry's row begins with the id of the event that set its value. The *head* follows: it belongs to the type,
-and its last 8 bytes are the entry's lease. The event has the head, too, and then the entry's value. When the
-entry changes, its row moves to ``VERSIONS``, together with the revision at which it ended. So a read at an
-earlier revision merges the rows of ``ENTRIES`` and ``VERSIONS`` that were current then. Table ``ENDED``
-indexes the versions by their end, for compaction. All revisions here are those of the Raft group.
+An entry's row begins with the id of the event that set its value. The *head* follows. It is the entry's
+metadata in a format that the type defines, and its last 8 bytes are the entry's lease. The event stores the
+head too, followed by the entry's value. When the entry changes, its row moves to ``VERSIONS``, together with
+the revision at which it ended. So a read at an earlier revision merges the rows of ``ENTRIES`` and
+``VERSIONS`` that were current then. Table ``ENDED`` indexes the versions by their end, for compaction. All
+revisions here are those of the Raft group.
 
 A large range is deleted in one step by storing a *removal*, a range tombstone that ends every older entry in
 the range. Timers then move the rows of these entries in slices. Until they finish, each reader checks the
@@ -29,16 +30,16 @@ from quorate.primitives.wire.records import U32, U64
 META: Final = 0
 """The table of single named rows, such as ``_COMPACTED`` and ``_REMOVALS``."""
 ENTRIES: Final = 1
-"""The table of current entries. It maps a key to the event id (10 bytes) and the head, whose format the type
-defines."""
+"""The table of current entries. It maps a key to the event id (10 bytes) and the entry's metadata (the
+*head*), whose format the type defines."""
 VERSIONS: Final = 2
 """The table of previous versions. A row's key is the escaped key (see :func:`_encode_key_prefix`) and the
 version's revision. Its value is the revision at which the version ended (8 bytes), then the row as it was in
 ``ENTRIES``."""
 ENDED: Final = 3
-"""The table that indexes versions by their end, for compaction. A row's key is the revision at which a
-version ended, its escaped key and its own revision. Its value is one byte if compaction must release the
-version's value, because no event names it as ``previous``; otherwise it is empty."""
+"""The table that indexes versions by their end, for compaction. A row's key has three parts: the revision at
+which the version ended, its escaped key, and its own revision. The row is normally empty. It has one byte if
+no event names the version's value as ``previous``, because compaction must then release that value."""
 MARKS: Final = 4
 """The table that maps a log time to the revision at that time, for automatic compaction."""
 ATTACHED: Final = 5
@@ -46,11 +47,11 @@ ATTACHED: Final = 5
 empty."""
 
 RANGE_REMOVED: Final = 16
-"""The kind of the event for a removal (a range tombstone). Its value has a head, the length of the range's
-start (4 bytes), the start and the end."""
+"""The event kind for the deletion of a whole range by a tombstone. The event's value has the type's metadata
+(the head), the length of the range's start (4 bytes), the start and the end."""
 SINGLE_REMOVALS_MAX: Final = 8
-"""A range with up to this many entries is deleted entry by entry, a larger one by a removal (a range
-tombstone)."""
+"""The maximum number of entries in a range that is deleted entry by entry. A larger range is deleted by a
+range tombstone (a *removal*)."""
 REMOVALS_MAX: Final = 16
 """The maximum number of removals (range tombstones) that may wait for their cleanup at the same time."""
 SLICE_ROWS: Final = 100
@@ -59,10 +60,11 @@ SCANNED_MAX: Final = 2000
 """The maximum number of entries that one cleanup command scans."""
 MARK_ROWS: Final = 500
 MARKS_MAX: Final = 10
-"""A query ends early after it has skipped about ``MARKS_MAX * MARK_ROWS`` rows that are invisible at its
-revision."""
+"""A query scans past rows that are invisible at its revision. It ends early after about ``MARKS_MAX *
+MARK_ROWS`` such rows."""
 VERSIONS_SCANNED_MAX: Final = 16
-"""If a key has more versions than this, a listing seeks to the right one instead of scanning them all."""
+"""The maximum number of versions of one key that a listing scans. If a key has more, the listing seeks
+directly to the version that it needs."""
 EVENT_ID_BYTES: Final = 10
 
 _COMPACTED: Final = b"compacted"
@@ -74,13 +76,14 @@ _REMOVALS: Final = b"removals"
 """The key of the ``META`` row with the removals (range tombstones) whose rows are not cleaned up yet, oldest
 first."""
 _REMOVAL: Final = struct.Struct(">10sHH")
-"""A removal's event id, and the lengths of its start and end, which follow."""
+"""The header of a stored range tombstone: its event id, and the lengths of the range's start and end. The
+start and the end follow."""
 _RETENTION: Final = b"keep"
 """The key of the ``META`` row with the retention period of versions, in ms."""
 _MARK_ARMED: Final = b"marking"
 """The key of a ``META`` row that exists while the timer for the next row of ``MARKS`` is armed."""
 _MARKS_PER_PERIOD: Final = 8
-"""The number of marks in one retention period."""
+"""How many times per retention period the current revision is recorded in ``MARKS``."""
 _MARK_MS_MIN: Final = 1000
 _NO_LEASE: Final = bytes(8)
 _AFTER_VERSIONS: Final = b"\xff" * 9
@@ -131,17 +134,19 @@ def compacted_revision(view: View) -> int:
 
 
 def add_lost(row: bytes, last: int, first: int) -> bytes:
-    """Returns the row ``LOST`` with one more gap: the revisions between ``last``, the last one that survived,
-    and ``first``, with which the cluster continues."""
-    # This repeats an interrupted recovery, so extend the last gap.
+    """Adds a gap to ``row``, the stored list of revisions that were lost in a restore or recovery, and
+    returns the new row. ``last`` is the last revision that survived. ``first`` is the revision at which the
+    cluster continues."""
+    # An interrupted recovery is being repeated, so extend the last gap.
     if row and U64.unpack_from(row, len(row) - 8)[0] >= last:
         return row[:-8] + U64.pack(first)
     return row + U64.pack(last) + U64.pack(first)
 
 
 def find_lost_gap(row: bytes, revision: int) -> int | None:
-    """Looks up ``revision`` in the row ``LOST``. Returns the last surviving revision before its gap, or None
-    if it was not lost."""
+    """Checks whether ``revision`` was lost in a restore or recovery. ``row`` is the stored list of lost
+    revisions (see ``LOST``). Returns the last surviving revision before the gap, or None if ``revision`` was
+    not lost."""
     for offset in range(0, len(row), 16):
         last_surviving = int(U64.unpack_from(row, offset)[0])
         if last_surviving < revision < U64.unpack_from(row, offset + 8)[0]:
@@ -168,7 +173,7 @@ def lease_of(row: bytes) -> bytes:
 
 
 def read_content(view: View, row: bytes) -> bytes:
-    """Reads the entry's head and value from the event that set it."""
+    """Reads the entry's metadata (its head) and its value from the event that set the entry."""
     event_value = view.get_event_value(row[:EVENT_ID_BYTES])
     if event_value is None:
         raise InvariantViolation("an entry without the event that set it")
@@ -199,9 +204,9 @@ def scan_range(
     passing: ScanBudget | None = None,
 ) -> Iterator[Row]:
     """Iterates over the entries with ``start <= key < end`` at ``revision`` (0 for the current state), in
-    order or reversed. An empty ``end`` means no upper bound. Without the scan budget ``passing``, it also
-    yields a key with an empty row after every ``MARK_ROWS`` skipped rows, so that :class:`BoundedScan` can
-    stop there."""
+    order or reversed. An empty ``end`` means no upper bound. ``passing`` is a budget of rows to scan. Without
+    a budget, the scan also yields a marker after every ``MARK_ROWS`` skipped rows. A marker is a key with an
+    empty row, and lets :class:`BoundedScan` stop there."""
     current_rows = _scan_entries(view, start, end, revision, reverse, passing)
     if not revision:
         return current_rows
@@ -345,7 +350,8 @@ def _set_removals(ctx: Context, removals: list[_Removal]) -> None:
 
 
 def _find_removal_revision(removals: list[_Removal], key: bytes, row: bytes) -> int:
-    """Returns the revision of the first removal that covers the entry, or 0 if none does."""
+    """Returns the revision of the first range tombstone in ``removals`` that covers the entry, or 0 if none
+    does."""
     for removal in removals:
         if (
             row[:EVENT_ID_BYTES] < removal.event_id
@@ -357,8 +363,8 @@ def _find_removal_revision(removals: list[_Removal], key: bytes, row: bytes) -> 
 
 
 def _survives_removals(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
-    """Returns whether the entry still exists at ``revision`` (0 for the current state) despite ``removals``,
-    the range tombstones."""
+    """Returns whether the entry is unaffected by the range tombstones in ``removals``, as seen at
+    ``revision`` (0 for the current state)."""
     if not removals:
         return True
     removed_revision = _find_removal_revision(removals, key, row)
@@ -399,8 +405,9 @@ def delete(ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, 
 
 def delete_between(ctx: Context, start: bytes, end: bytes, budget: ScanBudget, head: bytes) -> bool:
     """Deletes the entries with ``start <= key < end``, and returns whether there were any. If there are more
-    than ``SINGLE_REMOVALS_MAX``, it stores a removal (a range tombstone), whose event gets ``head``. Raises
-    :class:`Busy`."""
+    than ``SINGLE_REMOVALS_MAX``, stores a range tombstone instead of deleting each entry. ``head`` is the
+    metadata for the tombstone's event. Raises :class:`Busy` if the scan exceeds ``budget``, or if too many
+    tombstones await their cleanup."""
     first_rows = list(islice(scan_range(ctx, start, end, passing=budget), SINGLE_REMOVALS_MAX + 1))
     if len(first_rows) <= SINGLE_REMOVALS_MAX:
         for key, row in first_rows:
@@ -443,9 +450,9 @@ def load_for_update(ctx: Context, key: bytes) -> bytes | None:
 
 
 def _archive_row(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
-    """Moves the row of an entry that ended at ``revision`` to ``VERSIONS``, unless no client can read it any
-    more. The caller deletes or overwrites it in ``ENTRIES``. ``is_replaced`` means that an event names the
-    value as ``previous``, so that the history releases the value."""
+    """Saves the row of an entry that ended at ``revision`` in ``VERSIONS``. Skips this if no client can read
+    that version any more. The caller deletes or overwrites the row in ``ENTRIES``. ``is_replaced`` means that
+    an event names the value as ``previous``, so the history will release the value."""
     lease = lease_of(row)
     if lease != _NO_LEASE:
         ctx.table(ATTACHED).delete(lease + key)
@@ -464,8 +471,9 @@ def _archive_row(ctx: Context, key: bytes, row: bytes, revision: int, *, is_repl
 
 
 def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
-    """Removes, in batches, the versions that ended by ``revision`` and the events up to it. With
-    ``keeps_events``, the events of that revision itself stay, without the values that they replaced."""
+    """Removes, in batches, the versions that ended at or before ``revision``, and the events up to that
+    revision. With ``keeps_events``, the events of that revision itself stay, without the values that they
+    replaced."""
     if revision > compacted_revision(ctx):
         ctx.table(META).put(_COMPACTED, U64.pack(revision))
         ctx.trim_history(revision, keeps_last=keeps_events)
@@ -539,8 +547,8 @@ def _remove_versions(ctx: Context) -> None:
 
 
 def _remove_range(ctx: Context, event_id: bytes) -> None:
-    """Cleans up a batch of the rows that a removal (a range tombstone) covers, and drops the removal once no
-    row is left."""
+    """Cleans up a batch of the rows that a range tombstone covers. ``event_id`` identifies the tombstone.
+    Drops the tombstone once no row is left."""
     removals = _load_removals(ctx)
     covered_rows: list[tuple[bytes, bytes, int]] = []
     remaining_removals: list[_Removal] = []

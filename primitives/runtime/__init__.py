@@ -1,8 +1,8 @@
 """All of the client's code that relies on undocumented behaviour of CPython, trio and anyio.
 
-Most such uses are optional *refinements*. A ``with`` statement in a function or coroutine needs none. Ask
-``checks.passes_check`` before you call into a refinement, and provide a fallback that needs only documented
-APIs.
+Most of this code provides optional features, called *refinements*. A plain ``with`` statement in a function
+or coroutine needs no refinement. Call ``checks.passes_check`` before you call into a refinement, and provide
+a fallback that needs only documented APIs.
 
 - ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement is calling
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio
@@ -10,7 +10,8 @@ APIs.
 - ``swallowing.py``: notices a cancellation that a task group or ``wait_for`` has dropped
 - ``exiting.py``: runs a function after all ``atexit`` handlers
 - ``tls_objects.py``: reaches the certificate chain of a TLS connection; it has no fallback
-- ``checks.py``: has a check for each refinement in the first four, and says what is weaker without it
+- ``checks.py``: tests the refinements of the first four modules, and says what is lost if a test fails
 
-None of it is compiled. ``make test-long PART=pythons`` runs the client on each Python that is installed.
+This package is not compiled. ``make test-long PART=pythons`` runs the client on each Python that is
+installed.
 """

@@ -1,8 +1,8 @@
 """Cancels a block of code in a task, although the task has entered no cancel scope for that block.
 
 trio does not offer that, so this module uses its private attributes. Only blocks in async generators and on
-exit stacks depend on them: see ``handles/blocks.py``. asyncio has ``Task.cancel``. On asyncio, private
-attributes only serve to respect anyio's shields, and to notice a swallowed cancellation.
+exit stacks depend on these attributes: see ``handles/blocks.py``. asyncio has ``Task.cancel``. On asyncio,
+private attributes only serve to respect anyio's shields, and to notice a swallowed cancellation.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from quorate.primitives.runtime.swallowing import after_step, is_being_cancelled
 
 
 class Canceller(Protocol):
-    """Cancels the work that a task does inside a ``with`` block. Shields that the task entered inside the
-    block still protect it."""
+    """Cancels the work that a task does inside a ``with`` block. A shielded cancel scope that the task
+    entered inside the block still protects the work in that scope."""
 
     def cancel(self, task: Any) -> bool:
         """Cancels ``task``. Call this method again periodically. Returns False if the task has ended."""
@@ -38,7 +38,8 @@ class Canceller(Protocol):
         cannot reach the task now."""
 
     def withdraw(self) -> bool:
-        """Stops cancelling. Returns whether the running task was cancelled, and by nothing else."""
+        """Stops cancelling. Returns True if this canceller has cancelled the running task, and nothing else
+        has cancelled it too."""
 
 
 def create_trio_canceller(task: Any) -> Canceller:
@@ -104,8 +105,8 @@ def _iter_cancel_statuses(task: Any) -> Iterator[Any]:
 
 
 class AsyncioCanceller:
-    """Cancels a block in an asyncio task once, as ``asyncio.timeout`` does. It does not cancel inside an
-    anyio shield, if it can detect shields."""
+    """Cancels a block in an asyncio task once, as ``asyncio.timeout`` does. If it can detect anyio's shields,
+    it waits while the task is inside a shield."""
 
     def __init__(self, task: Any, *, sees_shields: bool, sees_swallowing: bool) -> None:
         """Creates a canceller for the block that ``task`` is entering. If ``sees_shields`` and
@@ -155,10 +156,10 @@ class AsyncioCanceller:
             self._watch_for_swallowing(task, swallower)
 
     def _can_reach(self, task: Any) -> bool:
-        """Returns whether ``task`` can safely be cancelled now. The running task cannot: it would get the
-        cancellation at its next wait, which may come after the block. Nor can a task in an anyio scope inside
-        the block that is shielded or already cancelled. A cancelled scope could mistake the cancellation for
-        its own, and swallow it."""
+        """Returns whether ``task`` can safely be cancelled now. It cannot if it is the running task: it would
+        get the cancellation at its next wait, which may come after the block. It also cannot if it has
+        entered an anyio scope inside the block, and that scope is shielded or already cancelled. A cancelled
+        scope could mistake the cancellation for its own, and swallow it."""
         scopes = iter_anyio_scopes(task) if self._sees_shields else ()
         inner_scopes = [scope for scope in scopes if scope not in self._outer_scopes]
         return task is not current_task() and not any(
@@ -169,7 +170,8 @@ class AsyncioCanceller:
         self.is_spent = False
 
     def after_step(self, task: Any, callback: Callable[..., object]) -> None:
-        # A timer could miss every gap between two shields, as in a loop over anyio's `to_thread.run_sync`.
+        # Check after each step of the task. A timer could miss every gap between two shields, as in a loop
+        # over anyio's `to_thread.run_sync`.
         if self._sees_shields:
             after_step(task, callback)
 
@@ -190,8 +192,8 @@ class AsyncioCanceller:
 
 
 _cancellers_by_task: Final[WeakKeyDictionary[Any, list[AsyncioCanceller]]] = WeakKeyDictionary()
-"""For each asyncio task: the cancellers of the blocks for which it was cancelled, and which it has not left
-yet."""
+"""Maps an asyncio task to the cancellers that have cancelled it. A canceller stays listed until the task
+leaves that canceller's block."""
 
 
 def iter_anyio_scopes(task: Any) -> Iterator[Any]:
@@ -205,7 +207,8 @@ def iter_anyio_scopes(task: Any) -> Iterator[Any]:
 
 
 def find_task_in(generator: FrameType, likely: Any) -> Any:
-    """Returns the task that waits inside an async generator, or None. It tries ``likely`` first."""
+    """Returns the task that is waiting inside the async generator with the frame ``generator``, or None. The
+    task ``likely`` is checked first."""
     if likely is not None and is_waiting_in(_coroutine_of(likely), generator):
         return likely
     trio = running_trio()

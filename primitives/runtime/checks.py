@@ -1,9 +1,9 @@
 """Tests each refinement (a feature that relies on private details of Python, trio or anyio) once, before the
 client uses it.
 
-A ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code that has a
-fallback for the refinement asks :func:`passes_check`. Code without a fallback lets the error propagate, so
-that the block is not entered.
+If its test fails, a ``check_`` function raises UnsupportedRuntime, which says what the client cannot do. Code
+that has a fallback for the refinement calls :func:`passes_check`. Code without a fallback lets the error
+propagate, so that the block is not entered.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class UnsupportedRuntime(QuorateError):
 
 
 def log_failed_checks(warn: Callable[[str], None]) -> None:
-    """Registers ``warn`` as a function with which :func:`passes_check` logs failed checks. This package does
+    """Registers ``warn`` as a callback that logs failed checks for :func:`passes_check`. This package writes
     no output itself."""
     _warn_callbacks.append(warn)
 
@@ -62,8 +62,8 @@ def passes_check(check: Callable[[], None]) -> bool:
 
 @cache
 def check_frames() -> None:
-    """Checks that bytecode can distinguish a ``with`` statement from an explicit call of its methods. Raises
-    UnsupportedRuntime if not."""
+    """Checks that the client can tell from bytecode whether a ``with`` statement or an explicit call invokes
+    ``__enter__`` and ``__exit__``. Raises UnsupportedRuntime if not."""
     capability = "tell which of a handle's blocks a call of `__exit__` or `__aexit__` by hand leaves"
     _check(_can_detect_statements, capability, "enter the grant instead of the handle")
 
@@ -115,8 +115,8 @@ def check_swallowing() -> None:
 
 
 def check_wait_for() -> None:
-    """Checks that, on Python 3.11, private callbacks show which task waits in ``wait_for``. Call it under
-    asyncio."""
+    """Checks that the client can find the task that waits in ``asyncio.wait_for`` from private callbacks, as
+    Python 3.11 requires. Call it under asyncio."""
     _check(_can_follow_wait_for, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
 
 
@@ -305,8 +305,8 @@ def _can_detect_task_groups() -> bool:
 
 
 def _fields_exist() -> bool:
-    """Returns whether every private field that ``swallowing.py`` reads exists, including those that it reads
-    with a default."""
+    """Returns whether asyncio and anyio have all the private fields that ``swallowing.py`` reads. This
+    includes the fields that it reads with a default."""
     asyncio = sys.modules["asyncio"]
     fields = [
         (frames.current_task(), ["_must_cancel", "_fut_waiter"]),

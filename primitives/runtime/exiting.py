@@ -1,4 +1,4 @@
-"""Runs a function after all ``atexit`` handlers, also after those that were registered before it."""
+"""Runs a function after all ``atexit`` handlers, even after handlers that were registered earlier."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Final
 
 
 class _AfterExitHandler:
-    """An ``atexit`` handler that runs its function when it is finalized, and thus after all other handlers.
-    CPython first calls all handlers, and only then drops them, while other threads still run. If that
-    behaviour changed, sessions would end by their timeout instead."""
+    """An ``atexit`` handler that runs its function in its finalizer, and thus after all other handlers.
+    CPython first calls all handlers, and only then drops its references to them. Other threads still run at
+    that point. If that behaviour changed, sessions would end by their timeout instead."""
 
     def __init__(self, function: Callable[[], object]) -> None:
         self._function: Final = function
@@ -20,7 +20,7 @@ class _AfterExitHandler:
         self._is_exiting = True
 
     def __del__(self) -> None:
-        # Not on every drop: multiprocessing also drops the handlers when a worker starts.
+        # Run the function only at exit. multiprocessing also drops the handlers when a worker starts.
         if self._is_exiting:
             self._function()
 

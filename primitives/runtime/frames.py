@@ -40,8 +40,9 @@ _AFTER_AEXIT: Final = 2
 operand 0."""
 _EXIT_NONES: Final = 3
 _EXIT_OPERAND: Final = 2 if sys.version_info < (3, 14) else 3
-"""The operand of CALL in ``__exit__(None, None, None)``. Up to 3.13, the first None takes the place of
-``self``, so an explicit call with three arguments has another operand."""
+"""The operand of the CALL with which a ``with`` statement calls ``__exit__(None, None, None)``. Up to Python
+3.13, the first None takes the place of ``self``. So an explicit call with three arguments has a different
+operand."""
 _RESUME_PLACE_MASK: Final = 3
 _RESUME_AFTER_YIELD: Final = 1
 """The low bits of RESUME's operand say where the frame was suspended. From Python 3.13 on, the higher bits
@@ -53,7 +54,8 @@ _SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "
 """The packages that run tasks and the jobs of thread pools."""
 
 calling_frame: Final[Callable[[], FrameType]] = partial(sys._getframe, 1)
-"""Returns the frame that has called or awaits the running function. A ``partial`` has no frame of its own."""
+"""Returns the frame that has called the running function, or that awaits it. This is a ``partial`` so that it
+adds no frame to the stack."""
 
 
 def is_coroutine(frame: FrameType) -> bool:
@@ -62,7 +64,8 @@ def is_coroutine(frame: FrameType) -> bool:
 
 
 def running_trio() -> Any:
-    """Returns the module ``trio`` in a task of trio, otherwise None. Programs on asyncio never import it."""
+    """Returns the ``trio`` module if the caller runs in a trio task, and otherwise None. It never imports
+    trio, so programs on asyncio do not load it."""
     trio = sys.modules.get("trio")
     return trio if trio is not None and trio.lowlevel.in_trio_task() else None
 
@@ -74,8 +77,8 @@ def current_task() -> Any:
 
 
 def has_returned(task: Any) -> bool:
-    """Returns whether ``task`` is an asyncio task that has ended without an error. For other tasks it returns
-    False, because they do not expose how they ended."""
+    """Returns whether ``task`` is an asyncio task that has ended without an error. For tasks of other
+    libraries it returns False, because they do not expose how they ended."""
     asyncio = sys.modules.get("asyncio")
     if asyncio is None or not asyncio.isfuture(task) or not task.done() or task.cancelled():
         return False
@@ -96,9 +99,9 @@ def find_wait_for_caller(task: Any) -> object:
 
 
 def looks_like_with_statement(frame: FrameType) -> bool:
-    """Guesses, without reading bytecode, whether a frame that enters a block does so with a ``with``
-    statement. It returns True unless the frame's function is a method of a context manager or an exit stack,
-    names ``__enter__`` or a related method, or belongs to a scheduler. This is the fallback for
+    """Guesses, without reading bytecode, whether a frame enters a block by a ``with`` statement. The answer
+    is False in three cases: the frame's function is a method of a context manager or an exit stack; its code
+    mentions ``__enter__`` or a related method; or it belongs to a scheduler. This is the fallback for
     :func:`is_entering`."""
     code = frame.f_code
     return (
@@ -148,7 +151,8 @@ class Origin(NamedTuple):
     """Where a program enters an ``async with`` block."""
 
     stays_in_task: bool
-    """Whether the block is a statement of a coroutine, which only the same task can leave."""
+    """Whether the block is a plain statement in a coroutine, so that only the task that entered the block can
+    leave it."""
     generator: FrameType | None
     """The async generator that contains the block, if any. The generator may yield inside the block, and any
     task may then resume or close it."""
@@ -158,8 +162,8 @@ _IN_TASK: Final = Origin(True, None)
 
 
 def origin_of_block(*, reads_bytecode: bool) -> Origin:
-    """Returns the origin of the block whose ``__aenter__`` is running. It looks through context managers that
-    wrap the block, those of ``contextlib.asynccontextmanager`` included."""
+    """Finds out where the program enters the block whose ``__aenter__`` is running. The search skips context
+    managers that wrap the block, including those from ``contextlib.asynccontextmanager``."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_code.co_name != "__aenter__":
         frame = frame.f_back
@@ -182,7 +186,8 @@ def origin_of_block(*, reads_bytecode: bool) -> Origin:
 
 
 def _find_generator_with_stack(stack: object, frame: FrameType) -> FrameType | None:
-    """Returns the async generator that has the exit stack in a variable and waits for ``frame``, or None."""
+    """Searches the callers of ``frame`` for an async generator that has the exit stack ``stack`` in a local
+    variable. Returns that generator's frame, or None."""
     for outer in iter_callers(frame):
         is_generator = outer.f_code.co_flags & CO_ASYNC_GENERATOR
         if is_generator and any(value is stack for value in outer.f_locals.values()):
@@ -224,9 +229,10 @@ def owner_of(frame: FrameType) -> object:
 
 
 def find_anchor(frame: FrameType) -> object:
-    """Returns the anchor of a call: the nearest enclosing construct that exits its blocks in reverse order of
-    entry, whatever wrappers are in between. That is the frame of a ``with`` statement or of a generator, or
-    the callbacks of an exit stack. Returns None if there is none."""
+    """Finds the construct that enters or leaves a block for the call in ``frame``, skipping any wrappers in
+    between. This *anchor* is the nearest enclosing construct that exits its blocks in reverse order of entry.
+    The result is the frame of a ``with`` statement, the frame of a generator, or the callback list of an exit
+    stack. Returns None if there is no such construct."""
     for outer in iter_callers(frame):
         is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
         if is_generator or is_entering(outer) or is_leaving(outer):
@@ -239,9 +245,9 @@ def find_anchor(frame: FrameType) -> object:
 
 
 def find_plain_anchor(frame: FrameType, *, reads_stacks: bool) -> object:
-    """Returns the construct that encloses a call, without reading bytecode: the calling exit stack, or else
-    the nearest frame that is not a method of a context manager. This is the fallback for
-    :func:`find_anchor`."""
+    """Finds the construct that enters or leaves a block for the call in ``frame``, without reading bytecode.
+    Returns the calling exit stack, if there is one. Otherwise returns the nearest frame that is not a method
+    of a context manager. This is the fallback for :func:`find_anchor`."""
     for outer in iter_callers(frame):
         if module_of(outer) == "contextlib":
             stack: Any = owner_of(outer)
@@ -253,7 +259,8 @@ def find_plain_anchor(frame: FrameType, *, reads_stacks: bool) -> object:
 
 
 def callbacks_of(stack: object) -> object:
-    """Returns an exit stack's callbacks. They identify it, since ``pop_all`` hands them to a new stack."""
+    """Returns an exit stack's private list of callbacks. The list serves as the stack's identity, because
+    ``pop_all`` moves the same list to a new stack."""
     return vars(stack)["_exit_callbacks"]
 
 
@@ -274,4 +281,4 @@ def iter_await_chain(awaited: Any) -> Iterator[Any]:
 
 
 _WRAPPERS: Final = ("async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper")
-"""The names of Python's awaitable types that have no attribute for the object that they wrap."""
+"""The names of Python's awaitable wrapper types that do not expose the wrapped object as an attribute."""

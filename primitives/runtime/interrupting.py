@@ -1,8 +1,8 @@
 """Copes with signal handlers, which Python runs in the middle of other code.
 
 A handler can raise before the first line of ``__exit__``, so no ``try`` there can protect the release. But a
-``with`` statement looks ``__exit__`` up before it enters, and drops it when it ends, however it ends. A
-finalizer of that object notices the end.
+``with`` statement looks up the bound ``__exit__`` before it enters the block. It drops that object when the
+statement ends, no matter how. So a finalizer on the bound ``__exit__`` can detect the end.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class _ExitDescriptor:
     def __get__(self, instance: object, owner: object = None) -> Any:
         if instance is None:
             return self._function
-        # Not a bound method: Python would drop that before it calls the function.
+        # Use a ``partial``, not a bound method: Python would drop a bound method before it calls the
+        # function.
         bound_exit = partial(self._function, instance)
         _exit_by_frame[id(sys._getframe(1))] = bound_exit
         return bound_exit
@@ -57,9 +58,9 @@ def after_statement(
 
 
 def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
-    """Calls ``callback`` only if the frame with this id is on the current stack. The garbage collector also
-    finalizes the ``__exit__`` of a block in a generator, before it closes the generator. Such a block has not
-    ended: its cleanup and its exit are still to come."""
+    """Calls ``callback`` only if the frame with this id is on the current stack. The check is needed for a
+    block in a generator. The garbage collector may finalize that block's ``__exit__`` before it closes the
+    generator. The block has then not ended yet: its cleanup and its exit are still to come."""
     if any(id(frame) == frame_id for frame, _ in walk_stack(sys._getframe())):
         callback()
 

@@ -1,8 +1,8 @@
 """Notices when asyncio or anyio drops the cancellation of a task, so that the program never sees it.
 
 A task group does that if one of its tasks has failed: it raises the error instead. ``asyncio.wait_for`` of
-Python 3.11 does it if its own task is done. Both are likely when a lease ends, because that also makes
-pending calls fail. A program that catches the cancellation itself has seen it, and is left alone.
+Python 3.11 drops it if the awaited task is already done. Both are likely when a lease ends, because that also
+makes pending calls fail. A program that catches the cancellation itself has seen it, and is left alone.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ def after_step(task: Any, callback: Callable[..., object]) -> None:
 
 
 def when_swallowed(task: Any, is_wanted: Callable[[], bool], callback: Callable[[Any], object]) -> None:
-    """Watches a task that was just cancelled, and the tasks to which it propagates the cancellation, as long
-    as ``is_wanted()`` is true. Calls ``callback`` with each task that continues without having seen the
-    cancellation, once that task has handled the error that it got instead."""
+    """Detects when a cancellation is swallowed. Watches ``task``, which was just cancelled, and the tasks to
+    which it propagates the cancellation. A task swallows the cancellation if it gets some other error
+    instead, and continues. Once the task has handled that error, ``callback`` is called with the task. The
+    watch ends when ``is_wanted()`` returns False."""
     if not isinstance(task, sys.modules["asyncio"].Task) or task.done():
         return
     waiter = task._fut_waiter
@@ -92,8 +93,8 @@ class _SwallowWatcher:
 
 
 class _WaitPoint:
-    """The innermost coroutine in which a task waits, if that belongs to asyncio itself. Otherwise ``name`` is
-    empty."""
+    """Describes the innermost coroutine in which a task waits. If that coroutine is not part of asyncio
+    itself, ``name`` is empty."""
 
     def __init__(self, task: Any) -> None:
         innermost = _list_coroutines(task)[-1:]
@@ -121,8 +122,9 @@ def list_handled_errors(task: Any) -> list[BaseException]:
 
 
 def list_enclosing_groups(task: Any) -> list[Any]:
-    """Returns the task groups in whose blocks the task waits. A ``with`` statement keeps the bound
-    ``__aexit__``, or from Python 3.14 on the function and then the object."""
+    """Returns the task groups whose ``async with`` blocks the waiting task is in. They are found among the
+    references of the task's coroutines. A ``with`` statement holds the bound ``__aexit__``. From Python 3.14
+    on, it holds the plain function, followed by the task group."""
     candidates = []
     for coroutine in _list_coroutines(task):
         if getattr(coroutine, "cr_frame", None) and _is_group_exit(coroutine.cr_code):

@@ -7,7 +7,8 @@ from typing import Any
 
 
 def verified_chain(tls: Any) -> list[bytes]:
-    """Returns the peer's certificate and the CAs above it, up to a trusted one, in DER format."""
+    """Returns the peer's verified certificate chain in DER format, from the peer's own certificate up to a
+    trusted CA."""
     if hasattr(tls, "get_verified_chain"):  # From Python 3.13 on.
         return list(tls.get_verified_chain())
     chain = tls._sslobj.get_verified_chain()

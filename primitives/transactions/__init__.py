@@ -1,8 +1,9 @@
-"""The client's side of transactions. It may import the types' handles; ``handles/`` may not.
+"""The client's side of transactions. This package may import the handles of individual types, which
+``handles/`` must not do.
 
 Start with ``transaction.py``, which runs ``transact``:
 
-- ``running_steps.py``: runs each step's method up to its request, and later to its end
+- ``running_steps.py``: runs each step's method until it makes its request, and later resumes it
 - ``late_reads.py``: the pages that did not fit into the transaction's answer
 - ``shares.py``: divides the steps of a transaction across groups among their slots
 

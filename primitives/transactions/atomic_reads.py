@@ -34,7 +34,8 @@ range."""
 
 
 async def read_row(handle: Map | Value | Counter, key: bytes) -> bytes | None:
-    """Returns an entry with its header, or a counter's number; None if it is absent."""
+    """Reads one stored row. For a map or a value, returns the entry with its header. For a counter, returns
+    the encoded number. Returns None if there is no such row."""
     if isinstance(handle, Map):
         answer = await handle._port.query(handle._ref, maps.QueryOp.GET, [key], key=key)
     else:
@@ -52,8 +53,8 @@ async def read_rows(handle: Map | Value | Counter, keys: list[bytes]) -> list[by
 
 
 async def read_pages(query: Callable[[list[Any]], Awaitable[Answer | None]], bounds: Bounds) -> list[Row]:
-    """Reads one partition's entries of a range, page by page. Stops early once it has more than a transaction
-    can check."""
+    """Reads one partition's entries of a range, page by page. Stops early once it has more entries than a
+    transaction can check."""
     rows: list[Row] = []
     start = bounds.start
     while True:
@@ -104,8 +105,8 @@ async def check_number(handle: Counter, number: int) -> bool:
 
 
 class Entry:
-    """An entry of a map, a value or a counter, with what one run of an ``atomically`` function has read from
-    it and written to it."""
+    """Tracks what one run of an ``atomically`` function has read from an entry and written to it. The entry
+    is a key of a map, a value or a counter."""
 
     __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "write")
 
@@ -121,8 +122,8 @@ class Entry:
         self.body: bytes | None = None
         """The encoded value that was read."""
         self.write: Write | None = None
-        """The last pending write of this entry. None if there is none, or if a ``tx.step`` that may change
-        the entry came after it."""
+        """The last pending write of this entry. None if the entry has no pending write, or if a later
+        ``tx.step`` may have changed the entry."""
         self.has_step = has_step
         """Whether a step added with ``tx.step`` may have changed this entry."""
 
@@ -130,6 +131,8 @@ class Entry:
         return f"{self.key[0]!r} of {self.handle!r}" if self.key else repr(self.handle)
 
     def note(self, row: bytes | None) -> None:
+        """Records the entry's revision and value from the ``row`` that was read. ``row`` is None if the entry
+        is absent. Only the first read counts."""
         if self.revision is not None:  # Another task of the function has read the entry in the meantime.
             return
         if isinstance(self.handle, Counter):
@@ -139,9 +142,11 @@ class Entry:
             self.body = None if row is None else row[ENTRY_HEADER.size :]
 
     def read(self) -> Step[Any]:
+        """Returns the transaction step that reads this entry."""
         return ReadStep(self.handle, read_row, (self.handle, self.place[2]), {})
 
     def check(self) -> Step[Any]:
+        """Returns the transaction step that checks that this entry is unchanged since it was read."""
         if isinstance(self.handle, Counter):
             return Step(self.handle, check_number, (self.handle, decode_number(self.body)), {})
         return Step(self.handle, self.handle.check, self.key, {"revision": self.revision})
@@ -170,9 +175,11 @@ class Range:
         return f"the range {self.bounds.describe()} of {self.handle!r}"
 
     def read(self) -> Step[Any]:
+        """Returns the transaction step that reads this range."""
         return ReadStep(self.handle, read_range, (self.handle, self.bounds), {})
 
     def check(self) -> Step[Any]:
+        """Returns the transaction step that checks that this range is unchanged since it was read."""
         return Step(self.handle, check_range, (self.handle, self.bounds, self.rows), {})
 
 
@@ -187,8 +194,8 @@ class Write:
     def __init__(self, entry: Entry) -> None:
         self.entry: Final = entry
         self.is_first: Final = not entry.has_step
-        """Whether no earlier step may have changed the entry. The write then finds the entry as it was read,
-        and can check its revision itself."""
+        """Whether this write comes before any step that may change the entry. If so, the entry is still as it
+        was read, and the write itself can check the entry's revision."""
         self.handle = entry.handle
         self.body: bytes | None = None
         """The encoded value to write, or None if the write removes the entry."""

@@ -25,13 +25,14 @@ _WITHOUT_EVENTS: Final = {
     (election.ElectionMachine.TYPE, election.QueryOp.LEADERSHIP),
     (etcd.EtcdMachine.TYPE, etcd.QueryOp.LEASES),
 }
-"""The queries whose data can change without an event. For them, any write in the group counts as a change, so
-they use ``many.read_with_all_pages`` to avoid reading pages after the transaction."""
+"""The queries whose data can change without a watch event. For these queries, any write in the group must
+count as a change. So their callers use ``many.read_with_all_pages``, which avoids reading pages after the
+transaction."""
 
 
 class LateReads:
-    """Reads and validates the result pages of one step that did not fit into its transaction's answer, in all
-    its partitions."""
+    """Reads the result pages of one step that did not fit into the transaction's answer. Also checks that the
+    data did not change since the transaction. One object serves all partitions of the step."""
 
     __slots__ = ("_key", "_name", "_op", "_port", "_ref", "_unchecked_spans")
 
@@ -46,8 +47,8 @@ class LateReads:
         self._op: Final = op
         self._name: Final = name
         self._unchecked_spans: Final[dict[int, tuple[int, int]]] = {}
-        """For each partition that still has to be checked: the revision of the transaction, and that of the
-        last page read."""
+        """Maps each partition that still has to be checked to two revisions: the transaction's revision, and
+        the revision of the last page read."""
 
     async def query(
         self, op: int, args: list[Any], body: bytes, partition: int, since: int, is_overtaken: bool
@@ -74,9 +75,9 @@ class LateReads:
             raise self._too_large_error("its data changed meanwhile")
 
     async def read_previous_values(self, keys: Sequence[bytes]) -> dict[int, bytes | None]:
-        """For each of ``keys`` that has changed since the transaction, returns the value that it had in the
-        transaction (None if absent), by the key's index. A read of single keys uses this instead of
-        :meth:`check`."""
+        """Looks up the old values of those ``keys`` that have changed since the transaction. The result maps
+        a key's index in ``keys`` to the value that the key had in the transaction, or to None if it was
+        absent. A read of single keys uses this method instead of :meth:`check`."""
         indexes = {key: index for index, key in enumerate(keys)}
         return {
             indexes[key]: value
@@ -84,13 +85,15 @@ class LateReads:
         }
 
     async def list_previous_values(self, is_relevant: Callable[[bytes], bool]) -> dict[bytes, bytes | None]:
-        """Returns the keys that ``is_relevant`` selects and that have changed since the transaction. Each
-        comes with the value that it had in the transaction, or None if it was absent."""
+        """Looks up the old values of the keys that have changed since the transaction. Only keys for which
+        ``is_relevant`` is true are included. The result maps each key to the value that it had in the
+        transaction, or to None if it was absent."""
         previous_values: dict[bytes, bytes | None] = {}
         for event in await self._take_changes():
             if event.key and (not is_relevant(event.key) or event.key in previous_values):
                 continue
-            # A session's entry is invisible for a while before its EXPIRED event.
+            # An entry that is bound to a session disappears some time before its EXPIRED event, so its old
+            # state is unknown.
             if not event.key or event.kind == EventKind.EXPIRED:
                 raise self._too_large_error("its entries were cleared or expired meanwhile")
             previous_values[event.key] = event.previous
@@ -108,7 +111,8 @@ class LateReads:
 
     async def _fetch_events(self, spans: dict[int, tuple[int, int]]) -> list[StreamEvent]:
         watch = partial(self._port.watch, self._ref, key=self._key)
-        # A first watch gets a start position for the partitions without a span.
+        # Open a first watch only to get the current position. It is the start for the partitions that need no
+        # check.
         async with watch() as events:
             current_position = events.position
         if current_position is None or current_position.primitive != self._ref.only:
@@ -148,8 +152,9 @@ async def ready_answer(answer: Answer | None) -> Answer | None:
 async def confirm_absence(
     read: Awaitable[Any], require_absence: Callable[[], Awaitable[Any]], *, is_condition: bool
 ) -> Any:
-    """Runs a read of a missing primitive, which needs no cluster. Its result or error counts only once the
-    transaction has found the primitive still missing."""
+    """Runs a read of a primitive that does not exist. Such a read sends no request. Its result or error is
+    passed on only after ``require_absence`` has confirmed, in the transaction, that the primitive is still
+    missing."""
     try:
         result = await read
     except Exception:

@@ -1,4 +1,5 @@
-"""The steps of a transaction at the client: runs each method up to its request, and later to its end.
+"""Runs the steps of a transaction in the client. Each step's method runs until it makes its request, and is
+resumed later with the answer.
 
 This module has the parts of a transaction that never wait, so it is compiled. ``transaction.py`` has the
 rest.
@@ -58,8 +59,8 @@ class Pause:
 
     def __init__(self, outside: Callable[[], Awaitable[Any]] | None = None) -> None:
         self.outside: Final = outside
-        """A call to send to the cluster separately from the transaction. None if the answer is part of the
-        transaction's answer."""
+        """A call to send to the cluster separately from the transaction. None if the step waits for the
+        transaction's own answer."""
 
     def __await__(self) -> Generator[Pause, Any, Any]:
         return (yield self)
@@ -69,7 +70,8 @@ _WAIT_FOR_TRANSACTION: Final = Pause()
 
 
 class RunningStep:
-    """A step whose method has begun. Implements ``gathering.GatheredStep``."""
+    """One step of a transaction, together with the suspended coroutine of its method. Implements
+    ``gathering.GatheredStep``."""
 
     __slots__ = (
         "_arguments",
@@ -134,7 +136,8 @@ class RunningStep:
             raise self.refusal_error(USER_MACHINE_REASON)
         self._coroutine: Coroutine[Any, Any, Any] | None = None
         self._failure: Exception | None = None
-        """Why the transaction has not taken effect, once that is known."""
+        """The error that explains why the transaction did not take effect. None until such a failure is
+        known."""
         self.pending_request: Pause | None = None
         """The request that the step's method is waiting for. None before the method has begun, and after it
         has ended."""
@@ -152,18 +155,19 @@ class RunningStep:
         """If the step uses several partitions: one branch step for each partition. The transaction sends the
         branches instead of this step."""
         self.place: tuple[int, int] | None = None
-        """For a branch (the part of a step for one partition): its partition, and the primitive's number of
-        partitions."""
+        """For a branch (the part of a step for one partition): a pair of the partition's number and the
+        primitive's partition count."""
         self.correction: Callable[[bytes | None], Awaitable[Request | None]] | None = None
         self._parent: RunningStep | None = None
-        """For a branch that has not ended: the step that it belongs to."""
+        """For a branch that has not ended: the step that the branch belongs to."""
         self.expected_queries: tuple[tuple[int, list[Any]], ...] = ()
         """The extra queries that follow the step's call in the transaction, each an operation with its
         arguments."""
         self.answers: tuple[Answer, ...] = ()
         """The answers to the queries in ``expected_queries``."""
         self.has_postponed_queries = False
-        """Whether the step has announced queries for which the transaction has no room."""
+        """Whether the step has announced extra queries that did not fit into the transaction, and are sent
+        after it."""
         self.resolved: Resolved | None = None
         """The primitive that the step's call was sent to."""
         self.revision = 0
@@ -202,7 +206,8 @@ class RunningStep:
             return self._add_to_transaction(op, PartKind.QUERY, args, body, key)
         if (
             part.kind != PartKind.QUERY or resolved is None
-        ):  # A key space completes its results at a revision.
+        # For example, a key space reads the rest of its results at a fixed revision, outside the transaction.
+        ):
             return self.call_outside(partial(self._port.query, ref, op, args, body, key=key))
         if self.answers and (op, args) in self.expected_queries:
             return ready_answer(self.answers[self.expected_queries.index((op, args))])
@@ -267,7 +272,7 @@ class RunningStep:
         return ConditionFailed(self._format_failure("did not meet its condition"), self._index)
 
     def _format_failure(self, outcome: str) -> str:
-        """Returns the error message for a transaction that this step has made fail."""
+        """Returns the error message for a transaction that failed because of this step."""
         return f"step {self._index + 1}, {self._step}, {outcome}; no step took effect"
 
     def _add_to_transaction(
@@ -380,8 +385,8 @@ class RunningStep:
             self.resume([branch.result for branch in self.branches], errors[0] if errors else None)
 
     def fail(self, answer: Answer) -> NotApplied:
-        """Resumes the step's method with the answer that has made the transaction fail. Returns the error for
-        the transaction's caller."""
+        """Resumes the step's method with the answer that made the transaction fail. Returns the error to
+        raise to the transaction's caller."""
         failure = self._failure = self.condition_error()
         if answer.code == Code.CONDITION:
             self.resume(answer)
@@ -394,8 +399,8 @@ class RunningStep:
         return failure
 
     def give_up(self) -> None:
-        """Ends the step's method as if its request had got no answer. A grant that the step releases
-        therefore still counts as held."""
+        """Ends the step's method as if its request had received no answer. So if the step was to release a
+        grant, the client still treats the grant as held."""
         self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
         for branch in self.branches or ():
             branch.give_up()
@@ -445,9 +450,10 @@ def are_resolved(steps: list[RunningStep]) -> bool:
 
 
 def start_methods(steps: list[RunningStep]) -> RunningStep | None:
-    """Runs the steps' methods up to their requests, one after the other. If a step must first read something
-    outside the transaction, returns that step; call this again after the read. Otherwise returns None. Raises
-    a method's error, and NotApplied if a method returns False without making a request."""
+    """Runs the steps' methods one after the other, each until it makes its request. If a step must first read
+    something outside the transaction, returns that step; call this function again after the read. Otherwise
+    returns None. Raises any error that a method raises. Raises NotApplied if a method returns False without
+    making a request."""
     for running in steps:
         running.begin()
         if running.outside_call is not None:
@@ -462,9 +468,10 @@ def start_methods(steps: list[RunningStep]) -> RunningStep | None:
 
 
 def _common_key(steps: list[RunningStep]) -> bytes | None:
-    """Returns the key that all steps use if their primitive has partitions, and otherwise None. Raises
-    ValueError if they have no common key. Two keys are refused even if they are in one partition, since
-    another cluster could hash them to different partitions."""
+    """Returns the single key that all steps use, if they use a partitioned primitive. Returns None if no
+    primitive is partitioned. Raises ValueError if the steps have no common key. Two different keys are
+    refused even if they are in one partition, since another cluster could hash them to different
+    partitions."""
     if not any(running.is_spread for running in steps):
         return None
     for running in steps:
@@ -531,8 +538,8 @@ def encode_steps(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bo
 
 
 def postpone_expected(steps: list[RunningStep]) -> bool:
-    """Makes a transaction smaller by postponing the extra queries that its steps have announced until after
-    it. Returns False if there are no such queries."""
+    """Makes a transaction smaller by taking out the extra queries that its steps have announced. These
+    queries are then sent after the transaction. Returns False if there are no such queries."""
     steps_with_queries = [
         running for running in steps if running.expected_queries and not running.has_postponed_queries
     ]
@@ -552,7 +559,8 @@ def postpone_expected(steps: list[RunningStep]) -> bool:
 
 
 def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
-    """Returns the index of the step that has made a slot's transaction fail, and that step's answer code."""
+    """Finds the step that caused a slot's transaction to fail. Returns the step's index and its answer
+    code."""
     call_index, code = FAILURE.unpack_from(answer.result)
     return [index for index, running in enumerate(steps) for _ in range(1 + len(running.expected_queries))][
         call_index
@@ -565,8 +573,8 @@ def failed_by_deletion(answer: Answer) -> bool:
 
 
 def failed_by_creation(steps: list[RunningStep], answer: Answer) -> bool:
-    """Returns whether a slot's transaction has failed because a primitive that a step had found missing has
-    been created since."""
+    """Returns whether a slot's transaction failed because a missing primitive was created. That happens if a
+    step read the primitive as missing, and another client created it before the commit."""
     if answer.code != Code.CONDITION:
         return False
     index, code = failure_of(steps, answer)
@@ -574,8 +582,8 @@ def failed_by_creation(steps: list[RunningStep], answer: Answer) -> bool:
 
 
 def deliver_answers(steps: list[RunningStep], answer: Answer) -> None:
-    """Resumes each step's method with its answer. It never waits in between, so that a cancellation cannot
-    keep a grant from reaching its caller."""
+    """Resumes each step's method with its answer. This function never waits, so a cancellation cannot keep a
+    grant from reaching its caller."""
     if answer.code != Code.OK:
         index, code = failure_of(steps, answer)
         raise steps[index].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
@@ -595,8 +603,8 @@ def deliver_answers(steps: list[RunningStep], answer: Answer) -> None:
 
 
 def waiting(steps: list[RunningStep]) -> list[RunningStep]:
-    """Returns the steps whose methods have not ended. A step with branches is replaced by its waiting
-    branches."""
+    """Returns the steps whose methods are still waiting for an answer. If a step is split into branches, one
+    for each partition, its waiting branches are returned in its place."""
     waiting_steps: list[RunningStep] = []
     for running in steps:
         if running.branches is not None:

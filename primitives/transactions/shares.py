@@ -1,4 +1,4 @@
-"""Divides the steps of a transaction across groups among their slots."""
+"""Groups the steps of a cross-group transaction by slot."""
 
 from __future__ import annotations
 
@@ -94,7 +94,8 @@ def _locate_step(port: ClientPort, running: RunningStep, resolved: Resolved) -> 
 
 
 def _should_reserve_last(steps: list[RunningStep]) -> bool:
-    """Returns whether the slot of these steps is reserved last. A slot with only locks is, so that the locks
-    are not reserved while another group is down. A lock that is co-located with data does not count:
-    transactions would reserve its slot in different orders, and wait for each other."""
+    """Returns whether the slot of these steps should be reserved after all other slots. That is true if the
+    steps use only locks, so that the locks are not reserved while another group is down. It is false for a
+    lock that is co-located with data. Otherwise transactions would reserve that slot in different orders, and
+    wait for each other."""
     return all(step.ref.type in _LOCK_TYPES and SEPARATOR not in step.ref.name for step in steps)

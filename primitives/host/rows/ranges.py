@@ -1,4 +1,4 @@
-"""Reads the rows in many ranges of keys, such as one range for each slot, in slices."""
+"""Reads the rows of many key ranges, such as one range for each slot, in bounded steps."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class RangeReader:
 
     def read(self, rows: Rows, budget: WorkBudget) -> Iterator[tuple[bytes, bytes]]:
         """Yields the next rows until ``budget`` is spent. If the caller stops earlier, the next call
-        continues after the last row that it got."""
+        continues after the last row that was yielded."""
         unread = self._unread
         while unread and not budget.is_spent:
             budget.seeks += 1

@@ -1,4 +1,5 @@
-"""Pauses COMMIT and FORGET in a group, so that a backup has all of a transaction or none.
+"""Pauses COMMIT and FORGET in a group, so that a backup contains each transaction either completely or not at
+all.
 
 While all groups are paused, the decision rows stay the same. Copies of the groups taken at any moments during
 the pause are consistent: in each slot, a decided attempt is either finished, or still has its reservation and
@@ -18,8 +19,8 @@ from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.ids import GROUP_SLOT
 
 EXPIRED: Final = "the pause of a group has expired"
-"""The error of resuming a pause that has already ended. Never change this text: a backup matches on it to
-decide to retry."""
+"""The error text for an attempt to end a pause that has already ended. Never change this text: a backup
+matches on it to decide whether to retry."""
 
 
 class CommitPauses:

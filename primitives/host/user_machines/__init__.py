@@ -1,4 +1,5 @@
-"""Limits the harm that a user's state machine can do. ``../effects/`` runs its commands from level 16 on.
+"""Limits the harm that a user-written state machine can do. From feature level 16 on, its commands are run by
+``../effects/``.
 
 - ``guarding.py``: runs a user's state machine's queries, and below feature level 16 all its code
 - ``comparing.py``: stops a state machine whose replicas have diverged

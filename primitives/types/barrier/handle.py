@@ -18,14 +18,15 @@ from quorate.primitives.wire.together import format_name
 
 
 class BrokenBarrier(QuorateError):
-    """A party that waited at the barrier was lost, or a client called ``abort`` or ``reset``. Reset the
-    barrier if it is still broken, and wait again."""
+    """The barrier is broken: a party lost its session while it waited, or a client called ``abort`` or
+    ``reset``. Reset the barrier if it is still broken, and wait again."""
 
     retry = Retry.SAFE
 
 
 class Round(Held):
-    """This client's part in a round, from :meth:`Barrier.enter` until it leaves or loses its lease.
+    """This client's membership in one round of a barrier. It lasts from :meth:`Barrier.enter` until the
+    client leaves the round or loses its lease.
 
     ``async with round:`` runs a block and then waits until all parties have left. If the block raises an
     error or is cancelled, the client leaves without waiting. A round can be entered once.
@@ -68,11 +69,11 @@ class Barrier(Handle):
     come from one client.
 
     :meth:`wait` returns once ``parties`` calls wait, and the barrier then starts over for later calls.
-    :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
-    continues.
+    :meth:`enter` and ``leave`` are for work in rounds: all parties begin together, and no party continues
+    until all have finished.
 
     ``parties`` sets the number of parties if this call creates the barrier; the default is 2. Another handle
-    must give the same number or none. :meth:`configure` changes it.
+    must give the same number, or omit it. :meth:`configure` changes the number.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
@@ -115,11 +116,12 @@ class Barrier(Handle):
 
     @single_request(WAIT)
     async def wait(self) -> int:
-        """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
-        for the last. Use it to let one of them do what has to be done once.
+        """Waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+        and ``parties - 1`` for the last. Use the number to pick one party for work that must be done only
+        once.
 
         Raises BrokenBarrier, SessionLost if the lease is lost while waiting, and Overloaded if too many calls
-        wait. A cancelled call no longer counts as a party, which may take up to a second.
+        wait. A cancelled call stops counting as a party within a second.
         """
         answer = await self._port.command(self._ref, Op.WAIT, [], deferred=True)
         if answer.code != Code.OK:
@@ -130,8 +132,8 @@ class Barrier(Handle):
     async def enter(self) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round is in progress, further calls wait for the next round. Raises what :meth:`wait` does,
-        except BrokenBarrier. A cancelled call leaves no party behind, which may take up to a second.
+        While a round is in progress, further calls wait for the next round. Raises the same errors as
+        :meth:`wait`, except BrokenBarrier. If the call is cancelled, its party is removed within a second.
         """
         answer = await self._port.command(self._ref, Op.ENTER, [], deferred=True)
         lease = self._port.lease(self._ref)
@@ -141,7 +143,8 @@ class Barrier(Handle):
         """Changes the number of parties for all clients. If at least that many calls are waiting, they all
         return. A round that has begun keeps its parties.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        Handles that were opened with the new number, or with an earlier number, keep working. Needs feature
+        level 13."""
         await self._configure(Op.CONFIGURE, _check_parties(parties))
 
     @single_request(WRITE)
