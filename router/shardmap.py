@@ -1,10 +1,11 @@
 """The shard map: slot → group → replicas → nodes, in numbered versions.
 
-Group 0 keeps it; nodes and clients cache it. It only routes requests: each group's own log says which slots
-the group owns. ``leaders`` is a hint from the node that sent the map.
+Group 0 stores the map, and nodes and clients cache it. The map is only used to route requests. Each group's
+own log decides which slots the group owns. ``leaders`` is a hint from the node that sent the map.
 
-The encoding is a format byte, then zlib over a struct header, the salt, the nodes (each an envelope with its
-length), and arrays of the groups, the leaders, and the owners and epochs of the slots.
+The encoding is a format byte, followed by zlib-compressed data. That data has a struct header, the salt, and
+the length-prefixed records of the nodes. Four arrays follow: the groups, the leaders, the slots' owners and
+the slots' epochs.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ class NodeInfo(NamedTuple):
 
 
 class GroupInfo(NamedTuple):
-    """A group with the id and node of each replica. The first replica leads initially."""
+    """A Raft group. ``replicas`` has a (replica id, node id) pair for each replica. The first replica is the
+    initial leader."""
 
     id: GroupId
     replicas: tuple[tuple[int, NodeId], ...]

@@ -1,7 +1,7 @@
 """Hashes names, partitions and keys to slots and partitions.
 
-All hashes are ``xxh3_64`` over a salt of the cluster and a routing key, so outsiders cannot choose keys that
-share a slot in every cluster.
+All hashes are ``xxh3_64`` of the cluster's salt followed by a routing key. The salt keeps outsiders from
+choosing keys that share a slot in every cluster.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
 
 @lru_cache(4096)
 def slot_of_partition(salt: bytes, primitive: PrimitiveId, partition: int) -> SlotId:
-    """The slot of a partition. The primitive's id, 10 bytes, is the routing key of the first partition. The
-    other partitions follow in consecutive slots, because consecutive slots belong to as many groups as
-    possible (:mod:`router.ring`)."""
+    """Returns the slot of a partition. The first partition's slot is the hash of the primitive's 10-byte id.
+    The other partitions follow in consecutive slots, because consecutive slots are spread over as many groups
+    as possible (:mod:`router.ring`)."""
     first_hash = _hash(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
     return SlotId((first_hash + partition) % SLOTS)
 
@@ -66,5 +66,6 @@ def is_partition_in_slot(
 
 
 def partition_of_key(salt: bytes, key: bytes, partitions: int) -> int:
-    """The partition of an encoded key, in a primitive with ``partitions`` (at least 1)."""
+    """Returns the partition of an encoded key. ``partitions`` is the primitive's number of partitions, and
+    must be at least 1."""
     return _hash(salt + key) % partitions

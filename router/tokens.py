@@ -3,8 +3,9 @@
 A token is ``quorate_ID_SECRET``. The cluster knows the id, and an argon2id hash of the secret.
 
 The secret has 160 random bits, so a slow hash protects it no better than a fast one. But a slow hash lets any
-caller who knows the id use up a node's CPU time. So the hash's salt is a fingerprint of the secret, and nodes
-compare only that. The hash keeps its form because nodes of older releases must check the same token.
+caller who knows the id use up a node's CPU time. So the salt of the argon2id hash is a fast hash (the
+*fingerprint*) of the secret, and nodes compare only the fingerprint. The argon2id hash is still stored,
+because nodes of older releases must check the same token.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ def split_token(token: str) -> tuple[str, str]:
 
 
 def fingerprint_of(secret: str) -> bytes:
-    """A fast hash of a token's secret, which serves as the salt of the slow one."""
+    """Returns a fast hash of a token's secret. It is stored as the salt of the secret's argon2id hash."""
     return _FINGERPRINT_PREFIX + sha256(secret.encode()).digest()[:30]
 
 

@@ -1,6 +1,6 @@
 """One node. Its engine (``engine/engine.py``) owns all replicas and runs in rounds.
 
-Each folder imports only those above it:
+Each folder imports only the folders that are listed above it:
 
 - ``replica/``: one group's replica, and what it needs
 - ``storage/``: RocksDB and PostgreSQL

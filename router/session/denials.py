@@ -1,7 +1,7 @@
-"""Decides when a client gives up a cluster that refuses its token or certificate.
+"""Decides when a client stops retrying after the cluster has refused its token or certificate.
 
 Operators replace tokens and certificates while programs run. The client rereads their files for each
-connection. So a client that the cluster has accepted before keeps retrying for a while.
+connection. So if the cluster has accepted the client before, the client keeps retrying for a while.
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ class FinalDenial(PermissionDenied):
 DeniedLate: Final[type[QuorateError]] = type(
     "DeniedLate", (PermissionDenied, OutcomeUnknown), {"retry": Retry.AMBIGUOUS, "__module__": __name__}
 )
-"""The error for a call that is denied on a retry, but may have taken effect before. It is created with
-``type``, because a compiled class cannot inherit from both exceptions. Compiled code must treat it as a
-QuorateError, since compiled type checks for either base accept only compiled classes."""
+"""The error for a call whose retry is denied, although an earlier attempt may have taken effect. It is both a
+``PermissionDenied`` and an ``OutcomeUnknown``. The class is created with ``type``, because a class compiled
+by mypyc cannot inherit from both. Compiled code must treat it as a QuorateError, since compiled type checks
+for those two bases accept only compiled classes."""
 
 
 def unknown_outcome(reason: object, *, is_denial: bool) -> QuorateError:
@@ -48,7 +49,7 @@ class Denials:
         """When the cluster began to refuse the client; None while it accepts the client."""
         self._was_served = False
         self.lasting_reason = ""
-        """The error text with which calls fail until the token file holds a valid token; empty while the
+        """The error text for calls that fail because the token file has no valid token. Empty while the
         client is accepted."""
 
     def on_accepted(self) -> None:

@@ -1,9 +1,9 @@
 """Follower reads: sequential, causal and stale queries, which any replica may answer.
 
 A client sends its queries to one replica of a group as long as that replica answers; different clients prefer
-different replicas. A query carries the minimum revision for its answer: the highest that the client has seen
-of the group, or that of a given position. If the replica cannot answer in time, the query goes to the leader
-as a linearizable one, which satisfies every level.
+different replicas. A query carries the minimum revision for its answer: the highest revision that the client
+has seen from the group, or the revision of a given position. If the replica cannot answer in time, the query
+goes to the leader as a linearizable query, which satisfies every consistency level.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ MISROUTED: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.
 
 
 class GroupReads:
-    """The client's waiting and unanswered queries to one group that any replica may answer, not only the
-    leader."""
+    """The client's follower reads for one group, both unsent and unanswered. A follower read is a query that
+    any replica may answer."""
 
     __slots__ = ("_context", "_encoder", "group", "in_flight", "session", "waiting")
 
@@ -82,7 +82,8 @@ class ReplicaReads:
         self._connections: Final = connections
         self._groups: Final[dict[GroupId, GroupReads]] = {}
         self._avoided: dict[tuple[GroupId, NodeId], int] = {}
-        """By group and node: the time until which the client avoids a node that could not serve the group."""
+        """Maps (group, node) to the time until which the client avoids that node, because the node could not
+        serve that group."""
 
     def add(self, now_ms: int, session: GroupSession, call: Call) -> None:
         reads = self._groups.get(session.group)
@@ -121,8 +122,8 @@ class ReplicaReads:
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Returns a usable connection to a node with a replica of the group, or None. Each client tries the
-        nodes in its own pseudo-random order, which spreads the reads. Unconnected nodes that come earlier in
-        that order are dialed for later use."""
+        nodes in its own pseudo-random order, which spreads the reads. If a preferred node is not connected,
+        this method dials it for later use."""
         routes = self._connections.routes
         for node in sorted(replica_nodes(self._context.shard_map, group), key=self._rank):
             if self._avoided.get((group, node), 0) > now_ms:
@@ -138,9 +139,9 @@ class ReplicaReads:
         return xxh3_64_intdigest(self._context.session_id + U32.pack(node))
 
     def _should_await_replica(self, now_ms: int, group: GroupId, reads: GroupReads) -> bool:
-        """Whether queries for which no replica is connected should keep waiting for a connection, instead of
-        going to the leader. They wait for up to ``DIAL_WAIT_MS`` unless all replicas have failed recently,
-        and without a limit while no node at all is connected."""
+        """Returns whether the group's queries should keep waiting for a connection to a replica, instead of
+        going to the leader. They wait for up to ``DIAL_WAIT_MS``, but not at all if every replica has failed
+        recently. While no node is connected, they wait without a limit."""
         first_call = reads.waiting.first()
         if first_call is None or not self._connections.routes.nodes:
             return True

@@ -16,8 +16,8 @@ WAIT_EXPIRY_MS: Final = 3000
 that."""
 REASONS_SHOWN_MAX: Final = 5
 RESERVED_MS: Final = 1000
-"""If a group has a leader and a PREPARE has waited this long, another transaction must have reserved its
-data."""
+"""If a PREPARE has waited this long although its group has a leader, the client concludes that another
+transaction has reserved the data."""
 
 
 class _Wait:
@@ -36,14 +36,15 @@ class GroupWaits:
     def __init__(self) -> None:
         self.by_reason: Final[dict[str, _Wait]] = {}
         self.prepares: Final[dict[Call, int]] = {}
-        """The unanswered PREPAREs, each with its start time. A leader reports why a call waits by refusing
-        it. It does not do so for a PREPARE, since a refusal would end the transaction attempt."""
+        """The unanswered PREPAREs, each with its start time. For other calls, a leader reports the reason for
+        a wait by refusing the call. It does not refuse a PREPARE, since that would end the transaction
+        attempt. So the client tracks these waits itself."""
         self.warnings: list[str] = []
         """The lines that the driver has to log."""
 
     def note(self, now_ms: int, reason: str, lasts_ms: int = WAIT_EXPIRY_MS) -> None:
-        """Records that calls wait for ``reason``. The wait expires after ``lasts_ms`` unless it is recorded
-        again."""
+        """Records that calls are waiting, with ``reason`` as the cause. The record expires after ``lasts_ms``
+        unless the same reason is recorded again."""
         wait = self.by_reason.get(reason)
         if wait is None or now_ms >= wait.until_ms:
             self._drop_ended(now_ms)
@@ -77,8 +78,8 @@ class GroupWaits:
             del self.by_reason[reason]
 
     def format_reasons(self, now_ms: int) -> str:
-        """Returns the current reasons for which calls wait, as one phrase; empty if there are none. Safe from
-        any thread."""
+        """Returns the current reasons why calls are waiting, joined into one phrase. It is empty if there are
+        none. Any thread may call this."""
         active_reasons = {reason for reason, wait in self.by_reason.copy().items() if now_ms < wait.until_ms}
         reasons = sorted(active_reasons | self._reservation_reasons(now_ms, active_reasons))
         more = [f"{len(reasons) - REASONS_SHOWN_MAX} more"] if len(reasons) > REASONS_SHOWN_MAX else []

@@ -19,13 +19,14 @@ from quorate.router.tls.revoked import Revoked, is_listed, merge_revoked, read_r
 from quorate.router.tls.x509 import Certificate, Origin
 
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
-"""The environment variables with the default files of a client."""
+"""The environment variables that give the default paths of a client's TLS files."""
 _TLS_1_2_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """The ciphers with forward secrecy and authenticated encryption, as HTTP/2 demands."""
 
 Stamp = tuple[tuple[int, int, int], ...]
-"""The inode, modification time and size of each file; zeros for a missing file. A pipe or a device has only
-its inode, because reading it changes its time."""
+"""A fingerprint that shows when the TLS files change: the inode, modification time and size of each file. A
+missing file has zeros. For a pipe or a device, only the inode is used, because reading it changes its
+modification time."""
 
 
 class CertificateError(ValueError):
@@ -75,13 +76,14 @@ class Credentials:
         etcd_accepts_tls_1_2: bool = False,
         is_of_node: bool = False,
     ) -> None:
-        """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
-        ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
-        ``protocols``: the ALPN names of the protocols that such programs may choose. ``check`` may refuse the
-        files by raising :class:`CertificateError`, which this constructor also raises for unusable files.
-        ``etcd_accepts_tls_1_2``: whether ``accepting_etcd`` accepts TLS 1.2; all other contexts need TLS 1.3.
-        ``is_of_node``: whether the hosts that this end dials must present a node's certificate. Clients
-        accept any server certificate, since a load balancer may terminate their TLS."""
+        """Loads ``files``, and raises :class:`CertificateError` if they are unusable. ``check`` is a further
+        test of the files, and may raise that error too. If ``allows_plaintext`` is true, this end connects
+        without TLS to a node that does not use TLS yet. If ``accepts_tokens`` is true, the context
+        ``accepting_clients`` admits programs without a certificate. ``protocols`` are the ALPN names of the
+        protocols that such programs may choose. If ``etcd_accepts_tls_1_2`` is true, the context
+        ``accepting_etcd`` accepts TLS 1.2; all other contexts need TLS 1.3. If ``is_of_node`` is true, each
+        host that this end dials must present a node's certificate. Clients accept any server certificate,
+        since a load balancer may terminate their TLS."""
         self.is_of_node: Final = is_of_node
         self._check: Final = check
         self.files: Final = files
@@ -92,8 +94,8 @@ class Credentials:
         self._stamp: Stamp = _read_stamp(files)
         """The inodes, modification times and sizes of the files that are in use."""
         self._failed_state: tuple[Stamp, bool] | None = None
-        """The stamp of the files that last failed to load, and whether they could be opened. The flag is
-        needed because ``chmod`` does not change the stamp."""
+        """The stamp (inodes, times and sizes) of the files that last failed to load, paired with whether they
+        could be opened. The flag is needed because ``chmod`` does not change the stamp."""
         self.fault = ""
         """Why the current files on disk cannot be used. It is set when :meth:`refresh` raises that error, and
         empty otherwise."""
@@ -107,9 +109,9 @@ class Credentials:
 
     def refresh(self) -> bool:
         """Reloads the files if they have changed, and returns whether new certificates are now in use. If the
-        new files are unusable, the previous certificates stay in use. This method then raises
-        :class:`CertificateError` once, on the second call that finds the same files, because the first call
-        may have run while they were being written."""
+        new files are unusable, the previous certificates stay in use. The first call that finds unusable
+        files does not raise, because they may still be being written. The second call that finds the same
+        files raises :class:`CertificateError`. Later calls do not raise again."""
         stamp = _read_stamp(self.files)
         if stamp == self._stamp:
             self._failed_state, self.fault = None, ""
@@ -119,7 +121,7 @@ class Credentials:
             return False
         self.fault = ""
         try:
-            # Revocations count even if the other files are refused.
+            # Apply the new revocation lists even if the other files turn out to be unusable.
             self.revoked = merge_revoked(self.revoked, _load_revoked(self.files, waits=False))
             for path in (self.files.cert, self.files.key):
                 if path is not None:
@@ -201,7 +203,7 @@ class Credentials:
 
 
 def _intermediates_of(tls: Any) -> frozenset[Origin]:
-    """The intermediate CAs above the other end's certificate. Raises ValueError."""
+    """Returns the intermediate CAs in the chain of the other end's certificate. Raises ValueError."""
     chain = [Certificate(encoded) for encoded in verified_chain(tls)]
     origins = {one.origin() for one in chain[1:-1]}
     if chain[-1].is_issued_by(chain[-1]):
@@ -351,8 +353,8 @@ _ALERTS: Final = {
 prefix."""
 REVOKED: Final = "the certificate was revoked; create a new one with `quorate cert`"
 NODE_REVOKED: Final = "the node's certificate was revoked; give it a new one from `quorate cert node`"
-"""The message of the dialling end if the other end's certificate is revoked. If its own certificate is
-revoked, it receives :data:`REVOKED`."""
+"""The error message for a dialling end that finds that the node's certificate is revoked. If the dialling
+end's own certificate is revoked, it gets :data:`REVOKED` instead."""
 _EXPIRED: Final = 10
 _NOT_YET_VALID: Final = 9
 _UNKNOWN_ISSUERS: Final = (2, 18, 19, 20, 21)
@@ -361,8 +363,8 @@ _WRONG_PURPOSE: Final = 26
 
 
 def explain_tls_error(error: ssl.SSLError, host: str | None, *, has_ca: bool = True) -> str:
-    """Describes a TLS failure, with the remedy. ``host`` is the host that was dialled, None for
-    an incoming connection. ``has_ca``: whether a CA was named."""
+    """Describes a TLS failure, with the remedy. ``host`` is the host that was dialled, or None for an
+    incoming connection. ``has_ca`` says whether the user has specified a CA file."""
     if isinstance(error, ssl.SSLCertVerificationError):
         code = getattr(error, "verify_code", None)
         if code in _UNKNOWN_ISSUERS and not has_ca:

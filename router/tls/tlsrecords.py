@@ -1,6 +1,6 @@
-"""Moves the data of one connection in TLS records.
+"""Sends and receives the data of one connection as TLS records.
 
-Every packet passes through here, so this is compiled, unlike the tasks in
+Every packet passes through here, so this module is compiled with mypyc, unlike the tasks in
 :mod:`quorate.router.links.tlslink`.
 """
 
@@ -27,7 +27,8 @@ class TlsRecords:
         writev: Callable[[int, Sequence[memoryview]], int],
         read: Callable[[int, int], bytes],
     ) -> None:
-        """``writev`` and ``read`` move the encrypted bytes. The handshake is complete."""
+        """``writev`` and ``read`` transfer the encrypted bytes. The handshake of ``session`` must be
+        complete."""
         self._session: Final = session
         self._writev: Final = writev
         self._read: Final = read

@@ -56,13 +56,14 @@ class TlsSession:
         is_for_etcd: bool = False,
     ) -> None:
         """``host`` is the host that this end has dialled, which the other end's certificate must name. It is
-        None if this end is a node that accepted the connection. With ``accepts_tokens``, the other end may
-        have no certificate, if the credentials also permit that. Its token must then be checked.
-        ``is_for_etcd`` says that the other end has connected to the etcd API."""
+        None if this end is a node that accepted the connection. If ``accepts_tokens`` is true and the
+        credentials also accept tokens, the other end may connect without a certificate. The caller must then
+        check its token. ``is_for_etcd`` says that the other end has connected to the etcd API."""
         self._credentials: Final = credentials
         self._handshake_context: Final = credentials.dialling
-        """The dialling SSL context at the time of the handshake. It identifies the version of this end's
-        certificate files."""
+        """The credentials' SSL context for outgoing connections, as it was when the handshake began.
+        Reloading the certificate files replaces that context, so a comparison shows whether they were
+        reloaded."""
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
         self._incoming: Final = ssl.MemoryBIO()
@@ -80,8 +81,8 @@ class TlsSession:
         self.certificate: Certificate | None = None
         """The other end's certificate, once the handshake is complete; None if it presented none."""
         self._fault = ""
-        """Why the other end's certificate is unreadable, or is not a node's although this end dialled a node;
-        empty if neither."""
+        """The problem with the other end's certificate, or an empty string. The certificate may be
+        unreadable. Or this end has dialled a node, and got a certificate that is not a node's."""
         self.is_open = False
         """Whether the handshake is complete."""
         self.has_ended = False
@@ -209,8 +210,8 @@ class TlsSession:
         except ValueError as error:
             self._fault = str(error)
             return
-        # OpenSSL accepts a certificate without an extended key usage as a server's. Quorate treats it as a
-        # client's.
+        # If a certificate has no extended key usage, OpenSSL accepts it as a server certificate. Quorate
+        # treats it as a client certificate.
         is_node = self.certificate is not None and self.certificate.is_for_servers
         if self._host is not None and self._credentials.is_of_node and not is_node:
             self._fault = _NOT_A_NODE

@@ -31,7 +31,7 @@ class ClusterMember(TypedDict):
     client: str
     peer: str
     drained: NotRequired[str | None]
-    """Why leaderships are kept away from the node: ``manual`` or ``slow``."""
+    """Why the node is drained, so that it leads no groups: ``manual`` or ``slow``."""
     slow: NotRequired[str | None]
     """Why the node counts as slow, in words."""
 
@@ -52,7 +52,8 @@ class DiskShortage(TypedDict):
     bytes: int
     """The minimum number of bytes of free disk space that the node lacks."""
     needed: bool
-    """Whether a group needs the replica. Otherwise it would only even out the nodes or zones."""
+    """Whether a group needs a replica on this node. If false, the replica would only improve the balance
+    between nodes or zones."""
 
 
 class Timeouts(TypedDict, total=False):
@@ -76,19 +77,22 @@ class Cluster(DatabaseKey, Timeouts):
     replicas: int
     auto_groups: NotRequired[bool]
     replicas_left: NotRequired[int]
-    """How many replicas have yet to be added, removed or moved until each group has ``replicas``."""
+    """How many replicas must still be added, removed or moved before each group has the number of replicas in
+    ``replicas``."""
     copy_after_s: NotRequired[float]
-    """How long a node must be down before other nodes get its replicas; 0: they never do."""
+    """How long a node must be down before its replicas are copied to other nodes. 0 means that they are never
+    copied."""
     absent: NotRequired[list[str]]
     """The nodes that have been down for ``copy_after_s`` or longer."""
     copy_in_s: NotRequired[dict[str, float]]
-    """For each node that is down, and whose replicas other nodes will get: the time until then."""
+    """Maps the name of each node that is down to the seconds until its replicas are copied to other nodes.
+    Nodes whose replicas will not be copied are left out."""
     without_room: NotRequired[list[str]]
     """The nodes that would get replicas if their disks had room."""
     lacks: NotRequired[list[DiskShortage]]
     """The nodes in ``without_room``, each with the disk space that it lacks."""
     critical_zones: NotRequired[list[str]]
-    """The zones without which some group has no majority, even if all other nodes are up."""
+    """The zones whose failure would leave some group without a majority, even if all other nodes are up."""
     changing_groups: int
     moves: list[SlotMove]
     balancing: bool
@@ -124,7 +128,8 @@ class MemberChange(TypedDict):
 
 
 class Follower(TypedDict):
-    """A replica of a group. Only the leader knows ``match``, the last entry that the replica has."""
+    """A replica of a group. ``match`` is the index of the replica's last log entry. Only the leader knows
+    that index."""
 
     replica: int
     node: int
@@ -160,7 +165,8 @@ class Registration(TypedDict):
 
 
 class SessionPage(TypedDict):
-    """The answer to the admin operation ``sessions``. Pass ``behind`` to get the next page."""
+    """The answer to the admin operation ``sessions``. To get the next page, pass the cursor ``behind`` to
+    that operation."""
 
     sessions: list[Registration]
     behind: int | None
@@ -180,14 +186,15 @@ class NodeCondition(TypedDict, total=False):
     """A node's own diagnosis, from ``shards/frontends/monitoring/health.py``. Empty while the node starts."""
 
     problems: list[list[str]]
-    """Name and text of each failed check of ``/readyz``."""
+    """The name and message of each ``/readyz`` check that fails."""
     warnings: list[str]
     unreachable: dict[str, str]
-    """By peer: why it is not connected."""
+    """Maps each disconnected peer to the reason why it is not connected."""
     full: dict[str, list[str]]
-    """By namespace: the quotas that it has reached."""
+    """Maps each namespace to the quotas that it has reached."""
     stale_counts: int
-    """How many namespaces' usage is out of date. Only the leader of group 0 knows."""
+    """The number of namespaces whose usage counts are out of date. Only the leader of group 0 reports
+    this."""
     saves_backups: bool
     disk: DiskSpace
     dashboard: str | None
@@ -204,7 +211,8 @@ class JournalPage(TypedDict):
     slow: list[dict[str, Any]]
     seconds: list[list[Any]]
     boot: NotRequired[str]
-    """The boot id of the node's run to which the entry number ``last`` belongs."""
+    """The node's boot id, which changes at each restart. The entry number ``last`` is valid only for this
+    boot id."""
 
 
 class NodeObservation(NodeCondition):
@@ -212,7 +220,7 @@ class NodeObservation(NodeCondition):
 
     status: NodeStatus
     waiting: list[list[int]]
-    """Pairs of a group that the node leads and its number of waiting calls."""
+    """A (group, number of waiting calls) pair for each group that the node leads."""
     journal: JournalPage
 
 
@@ -225,18 +233,18 @@ class SessionClient(TypedDict):
 
 
 class SessionRow(TypedDict):
-    """A row with a session id."""
+    """The base type of the result rows that have a session id."""
 
     session: str
 
 
 class PrimitiveRow(TypedDict):
-    """A row about a primitive."""
+    """The base type of the result rows that describe a primitive."""
 
     id: list[int]
     type: str
     name: list[str] | None
-    """Namespace and name; None if another group has the name."""
+    """The primitive's namespace and name. None if the name is stored in another group."""
 
 
 class Claim(SessionRow):
@@ -372,7 +380,7 @@ class PrimitiveDescription(TypedDict):
 
 class RoleRight(TypedDict):
     """One right of a role: the answer to the admin operation ``role-set``. A ``namespace`` or ``type`` of
-    None stands for all. Either ``name`` or ``prefix`` is None."""
+    None matches every namespace or type. Either ``name`` or ``prefix`` is None."""
 
     role: str
     right: str
@@ -381,9 +389,10 @@ class RoleRight(TypedDict):
     name: str | None
     prefix: str | None
     removed: NotRequired[bool]
-    """Only if the right was set to ``none``: whether the role had a right with this scope."""
+    """Whether the role had a right with this scope, which is now removed. Present only if the right was set
+    to ``none``."""
     created: NotRequired[bool]
-    """Only if the right was set to ``none``: whether the role is new."""
+    """Whether this operation has created the role. Present only if the right was set to ``none``."""
 
 
 class AccessList(TypedDict):
@@ -399,9 +408,10 @@ class AccessList(TypedDict):
 
 
 class AccessPage(TypedDict):
-    """The answer to the admin operation ``access`` when it is given a list's name and a key. ``rows`` has the
-    ``users``, ``roles`` or ``tokens`` after that key. Start with an empty key. ``behind`` is the key for the
-    next page, or None. An empty name requests no rows."""
+    """One page of users, roles or tokens. The admin operation ``access`` returns this if it is given a list's
+    name (``users``, ``roles`` or ``tokens``) and a start key. ``rows`` has the entries after that key. Use an
+    empty key for the first page. ``behind`` is the key for the next page, or None. If the list's name is
+    empty, no rows are returned."""
 
     on: bool
     you: str

@@ -2,7 +2,7 @@
 
 It has no socket: received bytes go in, frames come out, and every frame to be sent passes through it. One
 table says which frames each end may send in which state. A received frame that violates the table raises
-:class:`~quorate.ProtocolError`; such a frame from this end raises :class:`LocalProtocolError`.
+:class:`~quorate.ProtocolError`. Sending such a frame raises :class:`LocalProtocolError`.
 """
 
 from __future__ import annotations
@@ -101,17 +101,19 @@ TRANSITIONS: Final[dict[tuple[State, Role], dict[int, State]]] = {
     (State.CLOSED, Role.CLIENT): {},
     (State.CLOSED, Role.NODE): {},
 }
-"""For each state and sending end: the frames that it may send, with the state after each."""
+"""Maps (state, sending end) to the kinds of frames that this end may send in that state. Each kind is mapped
+to the next state."""
 
 
 class Capabilities(NamedTuple):
-    """The protocol versions and features of one end. HELLO and WELCOME carry them as their blob."""
+    """The protocol versions and features that one end supports. They are sent in the binary payload of HELLO
+    and WELCOME."""
 
     lowest: int
     highest: int
     """The highest version, inclusive."""
     features: tuple[str, ...] = ()
-    """Abilities beyond those of the versions."""
+    """The optional protocol features that this end supports, in addition to what its versions include."""
 
     def __str__(self) -> str:
         if self.lowest == self.highest:
@@ -120,11 +122,12 @@ class Capabilities(NamedTuple):
 
 
 MOVES: Final = "moves"
-"""The protocol feature for following slots to other groups: keepalives name slots and the version of the
-shard map."""
+"""The protocol feature that lets a client handle slot moves between groups. With it, keepalives include slots
+and the version of the shard map."""
 JOINS: Final = "joins"
-"""The protocol feature by which a moved slot joins the client's registration in its new group. The shard map
-then comes with the cluster's feature level, which says whether groups accept JOIN."""
+"""The protocol feature for JOIN requests, which attach a moved slot to the client's registration in the
+slot's new group. With it, nodes send the cluster's feature level along with the shard map. That level says
+whether groups accept JOIN."""
 TRACES: Final = "traces"
 """The protocol feature for sending the trace contexts of requests."""
 CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
@@ -216,9 +219,9 @@ class Connection:
         return checked_frames[0] if len(checked_frames) == 1 else b"".join(checked_frames)
 
     def receive(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """Yields kind and payload of each frame that ``data`` completes. Take all of them before the next
-        call. The state changes before a frame is yielded, so the caller can answer it at once. Raises
-        :class:`ProtocolError`; the state is then CLOSED."""
+        """Yields (kind, payload) for each frame that ``data`` completes. Exhaust the iterator before the next
+        call. The state changes before a frame is yielded, so the caller can answer the frame at once. Raises
+        :class:`ProtocolError`, after which the state is CLOSED."""
         try:
             self._splitter.push(data)
             while (frame := self._splitter.pop()) is not None:
@@ -240,32 +243,33 @@ class Connection:
 
 
 class SeenState(NamedTuple):
-    """The state of a one-node cluster that a reconnecting client has seen."""
+    """What a reconnecting client has seen of a one-node cluster. The node uses it to detect lost writes."""
 
     cluster_id: bytes
     boot_ids: list[bytes]
-    """The boot ids in the last WELCOMEs."""
+    """The boot ids from the most recent WELCOME frames that the client has received."""
     revisions: list[tuple[int, int]]
     """Pairs of a group id and the highest revision that the client has seen of that group, for some of the
     groups."""
 
 
 class Hello(NamedTuple):
-    """The client's introduction."""
+    """The contents of a HELLO frame, with which a client opens the handshake."""
 
     name: str
     capabilities: Capabilities
     has_range: bool
-    """Whether the client sent a range of versions. If not, it expects none in WELCOME."""
+    """Whether the client sent a range of versions. A client that sent no range expects no range in the
+    WELCOME."""
     token: str = ""
     """The client's token, which identifies its user; empty if it has sent none."""
     seen: SeenState | None = None
     caller_address: str = ""
-    """If a node connects on behalf of a caller: that caller's host."""
+    """The host of the caller on whose behalf a node opens this connection. Empty for a direct connection."""
 
 
 class Welcome(NamedTuple):
-    """The node's introduction."""
+    """The contents of a WELCOME frame, with which a node accepts the handshake."""
 
     version: int
     """The version that the connection uses from here on."""
@@ -278,8 +282,8 @@ class Welcome(NamedTuple):
 
 
 _GREETING: Final = 2
-"""The first item of every HELLO. Nodes that know no version ranges accept no other number, and ignore the
-blob."""
+"""The first item of every HELLO. Older nodes, which do not support version ranges, accept no other number.
+They ignore the rest of the handshake's payload (the blob)."""
 
 
 def encode_hello(
@@ -364,8 +368,8 @@ _OWN_CAPABILITIES_BLOB: Final = _encode_capabilities(CAPABILITIES)
 
 
 def _decode_capabilities(blob: bytes, kind: int) -> tuple[Capabilities, list[Any]]:
-    """Decodes the blob of a HELLO or WELCOME. Returns the capabilities and the items that follow them, to
-    which later releases may add."""
+    """Decodes the blob of a HELLO or WELCOME. Returns the capabilities, and the items that follow them. Later
+    releases may add more such items."""
     try:
         items = unpack(blob)
     except ValueError as error:
@@ -379,8 +383,8 @@ def _decode_capabilities(blob: bytes, kind: int) -> tuple[Capabilities, list[Any
 
 
 def encode_refused(code: str, text: str) -> bytes:
-    """Encodes the frame after which a node closes. ``code`` is for programs, ``text`` for people, cut to
-    ``REFUSAL_CHARS_MAX``."""
+    """Encodes a REFUSED frame, after which the node closes the connection. ``code`` is for programs. ``text``
+    is for people, and is cut to ``REFUSAL_CHARS_MAX`` characters."""
     return encode_control(FrameKind.REFUSED, [code, text[:REFUSAL_CHARS_MAX]])
 
 
@@ -391,7 +395,8 @@ def decode_refused(payload: bytes) -> tuple[str, str]:
 
 
 def _decode_typed_items(payload: bytes, kind: int, types: tuple[type, ...]) -> tuple[list[Any], bytes]:
-    """Returns envelope and blob of a control frame whose items must have these types."""
+    """Decodes a control frame, and returns its list of items and its blob. Raises :class:`ProtocolError`
+    unless the items have the given ``types``."""
     items, blob = decode_control(payload)
     if tuple(type(item) for item in items) != types:
         raise malformed_error(kind, items)

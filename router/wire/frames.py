@@ -1,8 +1,9 @@
 """The frames of the client protocol: header, kinds, limits and contents.
 
-``docs/reference/protocol.md`` describes them. A frame has a header of 8 bytes (payload length u32, kind u8,
-flags u8, reserved u16; the last two are zero) and a payload. The payload of a control frame is ``u32 envelope
-length | envelope | blob``, and the envelope is a CBOR array.
+``docs/reference/protocol.md`` describes them. A frame has a header of 8 bytes and a payload. The header has
+the payload's length (u32), the kind (u8), flags (u8) and a reserved field (u16). The flags and the reserved
+field are zero. The payload of a control frame is ``u32 envelope length | envelope | blob``, and the envelope
+is a CBOR array.
 
 The peer port uses :class:`Splitter` as well, with its own kinds.
 """
@@ -61,14 +62,15 @@ class FrameKind:
     """From the node, with the encoded shard map as blob."""
     KEEPALIVE: Final = 8
     KEEPALIVE_REPLY: Final = 9
-    """From the node: the confirmed leases, then the sessions that no longer exist."""
+    """From the node. It lists the leases that are confirmed, and the sessions that no longer exist."""
     STATUS_REQUEST: Final = 10
     STATUS: Final = 11
     """From the node, with a CBOR map as blob."""
     GOODBYE: Final = 12
     """From the node: it is stopping."""
     LEADERS: Final = 13
-    """From the node: which nodes lead the groups that it forwarded requests to."""
+    """Sent by a node that has forwarded requests. It lists the leader of each group that the requests went
+    to."""
     WATCH: Final = 14
     """From the client; see :class:`watchframes.WatchRequest`."""
     WATCH_ENDED: Final = 15
@@ -87,7 +89,8 @@ class FrameKind:
     ADMIN_REPLY: Final = 22
     """From the node, with an encoded value as blob."""
     TRACES: Final = 23
-    """From the client: the trace contexts of requests that follow. Only with the feature ``traces``."""
+    """From the client: the trace contexts of the requests in the next frame. Sent only if both ends have the
+    feature ``traces``."""
 
 
 KIND_NAMES: Final = {value: name for name, value in vars(FrameKind).items() if not name.startswith("_")}
@@ -278,9 +281,9 @@ def decode_answers(payload: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 class AnswerReader:
-    """Reads an ANSWERS frame, answer by answer. It does the work of :func:`decode_answers` and
-    ``decode_answer``, but creates objects only on request, because this is the client's hot path. The answers
-    of a batch reply come one by one, each with its own request id."""
+    """Reads an ANSWERS frame, answer by answer. It replaces :func:`decode_answers` and ``decode_answer`` on
+    the client's hot path, and creates an ``Answer`` object only when asked. The answers of a batch reply are
+    returned one by one, each with its own request id."""
 
     __slots__ = (
         "_batch_end",
@@ -303,8 +306,8 @@ class AnswerReader:
         """How many answers of the current batch reply are still to come, according to the count in its
         header."""
         self._run_left = 0
-        """How many answers of the current RUN (a batch whose answers are all OK, at consecutive revisions)
-        are still to come."""
+        """How many answers of the current RUN are still to come. A RUN is a compact batch reply whose answers
+        are all OK, at consecutive revisions."""
         self.request = 0
         self.code = 0
         """The current answer's code; negative if the answer is too short to have a code."""
@@ -407,7 +410,8 @@ class Splitter:
         :meth:`pop`."""
         buffer = self._buffer
         if self._offset < len(self._chunk):
-            # The caller did not take all frames of the last chunk: keep the rest in front.
+            # The caller did not pop all frames of the previous chunk, so put the rest in front of the new
+            # data.
             data = self._chunk[self._offset :] + data
         if buffer:
             # Add only what the unfinished frame lacks, so that the rest is copied once.
@@ -420,7 +424,7 @@ class Splitter:
 
     def pop(self) -> tuple[int, bytes] | None:
         """Returns kind and payload of the next whole frame, or None. Raises :class:`ProtocolError` as soon as
-        a header is invalid or announces too much; the stream cannot be used after that."""
+        a header is invalid or announces a payload over the limit; the stream cannot be used after that."""
         buffer = self._buffer
         if buffer:
             if self._missing_bytes:

@@ -8,7 +8,7 @@
 - ``peer_sections.py``, ``peer_changes.py``: handle peers' messages, connects and disconnects
 - ``known_partitions.py``: the partitions, quotas and disk space that requests are checked against
 - ``replicas.py``: opens, creates and removes this node's replicas
-- ``missing_machines.py``: answers the calls of a user's state machine that some node lacks
+- ``missing_machines.py``: answers calls to a user's state machine if some node lacks its code
 - ``registration.py``: registers this node's addresses and labels in group 0
 - ``presence.py``: tracks which peers are alive
 - ``hung_disks.py``: takes the node out of its groups while its disk hangs
@@ -17,7 +17,8 @@
 - ``flushes.py``: writes the state of groups to the store
 - ``caches.py``: keeps the caches of all groups within one limit
 
-The round calls the parts in these folders. Each imports only those above it, and none imports the engine:
+The round calls the parts in these folders. Each folder imports only the folders that are listed above it, and
+no folder imports the engine:
 
 - ``copying/``: keeps copies of data from filling a disk
 - ``snapshots/``: sends a replica's state to another node

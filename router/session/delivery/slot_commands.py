@@ -27,12 +27,14 @@ class Pace:
         self.blocked_until_ms = 0
         """The client sends no request to the group before this time."""
         self.waiting_since_ms: int | None = None
-        """The time since which the client has waited for a prompt (non-deferred) answer; None if it waits for
-        none. The value may be too early until the next tick, because an answer only sets it to the current
-        time. That is cheaper than checking for other unanswered calls."""
+        """When the client began to wait for an answer that should come promptly (is not deferred). None if it
+        waits for no such answer. The value may stay set until the next tick although all answers have
+        arrived: an answer only updates it to the current time. That is cheaper than checking for other
+        unanswered calls."""
         self._settings: Final = settings
         self.stall_ms = settings.stall_ms
-        """How long to wait for an answer that should come at once before trying another node."""
+        """The timeout for an answer that should come promptly. When it expires, the client tries another
+        node."""
 
     def sent(self, now_ms: int, call: Call) -> None:
         """Records that ``call`` is being sent now. For a call that expects a prompt answer, starts the
@@ -46,8 +48,8 @@ class Pace:
             self.waiting_since_ms = now_ms
 
     def block(self, now_ms: int, hint_ms: int = 0) -> None:
-        """Pauses all requests to the group with exponential backoff, but at least for ``hint_ms``, the wait
-        that the node has asked for. The pause has random jitter, so that clients that were refused together
+        """Pauses all requests to the group with exponential backoff. The pause lasts at least ``hint_ms``,
+        the wait that the node has asked for. It has random jitter, so that clients that were refused together
         do not all retry together."""
         wait_ms = self.backoff.next_ms()
         if hint_ms > wait_ms:
@@ -63,8 +65,8 @@ class Pace:
 
 class SlotCommands:
     """The base class for objects that own the client's command queues (pipelines) in one group, one queue for
-    each slot. ``Registration`` owns the queues that can send. ``Joins`` owns those of slots that have just
-    moved to the group, until the client's registration there covers them."""
+    each slot. ``Registration`` owns the queues that can send. ``Joins`` owns the queue of a slot that has
+    just moved to the group, until the slot is attached to the client's registration."""
 
     __slots__ = ("_context", "_pace", "active", "group", "pipelines")
 
@@ -89,10 +91,11 @@ class SlotCommands:
         return pipeline
 
     def withdraw(self, call: Call) -> Call | None:
-        """Queues and returns the command that withdraws a cancelled ``call`` that may be waiting in the
-        group, as for a lock.
+        """Withdraws a cancelled ``call`` that may be waiting in the group, such as a lock request. Queues the
+        withdrawal command and returns it.
 
-        Returns None for other calls. If they must be resent, a no-op uses up their sequence number.
+        Returns None if the call needs no withdrawal. If such a call must be resent, a no-op uses up its
+        sequence number.
         """
         if not call.deferred or not call.sends:
             return None
@@ -143,8 +146,9 @@ class SlotCommands:
         raise NotImplementedError
 
     def slot_lease(self, slot: int) -> SlotLease | None:
-        """Returns the object that counts the client's grants in ``slot``, and that points to their current
-        lease even after the slot has moved; None before the first registration."""
+        """Returns the :class:`SlotLease` of ``slot``, or None before the first registration. That object
+        counts the client's grants in the slot. It points to their current lease, even after the slot has
+        moved."""
         lease = self.lease_clock(slot)
         if lease is None:
             return None

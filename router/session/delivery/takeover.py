@@ -1,23 +1,24 @@
-"""Continues a session whose previous client ran in another node. ``primitives/host/clients/takeovers.py`` has
-the theory.
+"""Continues a session whose previous client ran in another node. ``primitives/host/clients/takeovers.py``
+explains the protocol.
 
-The client sends TAKE_OVER to every data group. Each answer lets it *adopt* the session's rows there: it
-continues their sequence numbers, withdraws the calls that wait, and releases each grant that is not *claimed*
-by the program. The lease counts from when the answered request was sent.
+The client sends TAKE_OVER to every data group. Each answer lets it *adopt* the session's rows there: a *row*
+is the session's deduplication table and grants in one slot. The client continues each row's sequence numbers,
+and withdraws the waiting calls. It releases all grants except those that the program has *claimed*, that is,
+asked to keep. The lease counts from when the answered request was sent.
 
-No other call goes to a group before that, not even a read. So a write of the previous node takes effect
-before the program's next call in that group, or never. A group that is down does not delay calls to other
-groups.
+No other call, not even a read, goes to a group until that group has answered. The group is then *fenced*. So
+a write of the previous client either takes effect before the program's next call in that group, or never
+does. A group that is down does not delay calls to other groups.
 
-The trap is a slot that moves meanwhile, since its rows may be missing from both groups' answers. So an answer
-counts only if it fits the client's shard map. A slot that leaves a group before its answer counted is a
-*stray*, and its new group is asked again.
+The difficult case is a slot that moves during the takeover, since its rows may be missing from both groups'
+answers. So the client accepts an answer only if it matches the client's shard map. A slot is a *stray* if it
+leaves a group before that group's answer is accepted. The client then asks the slot's new group again.
 
-Even so, the client cannot know all rows. The previous client can begin a row in a group that is not fenced
-yet, after the slot has moved there. Its incarnation is a session number, which may equal this client's in
-another group, and this client's first write would be mistaken for a retry. So this client begins each row
-with a JOIN, under an incarnation that contains its generation. That costs one round trip for each slot that
-it starts to use.
+Even so, the client cannot know all rows. A slot may move to a group that is not fenced yet, and the previous
+client may create a row there. That row's id (incarnation) is a session number, which may equal this client's
+number in another group. This client's first write could then be mistaken for a retry. So this client creates
+each row with a JOIN, under an id that includes the session's generation. That costs one round trip for each
+slot that the client starts to use.
 """
 
 from __future__ import annotations
@@ -38,12 +39,12 @@ from quorate.router.session.leasing.leases import LeaseClock, SlotLease
 from quorate.router.shardmap import ShardMap
 
 GrantKey = tuple[PrimitiveId, tuple[Any, ...]]
-"""A grant's primitive, and the arguments of the command that releases it."""
+"""Identifies a grant by its primitive and by the arguments of the command that releases it."""
 
 
 class AdoptedGrant(NamedTuple):
-    """A grant, such as a lock, that the program has claimed from the session's previous client and that its
-    group has confirmed."""
+    """A grant, such as a lock, that this client has taken over from the session's previous client. The
+    program has asked to keep it, and its group has confirmed that the session still holds it."""
 
     type: int
     lease: SlotLease
@@ -61,9 +62,10 @@ class Takeover:
         self._claimed: Final = claimed
         self._strays: Final[set[int]] = set()
         self._map_versions: Final[dict[int, int]] = {}
-        """By group: the shard map's version at the time of the TAKE_OVER request to that group."""
+        """Maps each group to the version that the shard map had when TAKE_OVER was queued for that group."""
         self._refusal: Answer | None = None
-        """The answer which says that a later generation has taken the session."""
+        """The answer that refused the takeover, because a newer client has already taken over the session.
+        None if there was no refusal."""
         self.adopted: Final[dict[GrantKey, AdoptedGrant]] = {}
         self.waiting: Final = CallQueue()
         """The calls whose groups have not answered yet."""
@@ -152,7 +154,9 @@ class Takeover:
         pipeline = Pipeline(row.slot)
         pipeline.continue_after(row.incarnation, row.last)
         slot_lease = pipeline.lease = SlotLease(lease)
-        slot_lease.pin()  # The client cannot know which map entries and state machines rely on the session.
+        # Keep the lease alive, because the client cannot know which map entries and state machines rely on
+        # the session.
+        slot_lease.pin()
         if row.is_inherited:
             group.joins.on_slot_arrived(now_ms, pipeline, lease)
         else:

@@ -1,8 +1,9 @@
-"""A client's lease with one group, and why a holder learns of a lost lock before another client gets it.
+"""A client's lease with one group. This text explains why a holder learns of a lost lock before another
+client gets the lock.
 
 Locks and other grants belong to a registration (``registrations.py``). The group frees them when its leader
 has not heard from the client for the session timeout (``shards/replica/group/leases.py``). That client may be
-partitioned, so no message can warn it. It keeps a deadline of its own instead, which is always earlier than
+partitioned, so no message can warn it. So the client keeps its own deadline, which is always earlier than
 the leader's. With a timeout of 10 s:
 
      0.0 s   the client sends a keepalive (``keepalives.py``)
@@ -12,13 +13,14 @@ the leader's. With a timeout of 10 s:
      9.8 s   *lost*: the client cancels the blocks that hold the locks
     10.3 s   the leader proposes the session's end. That entry frees the locks, and a later one grants them
 
-Four rules keep this order:
+Four rules ensure that the client's deadline comes first:
 
-1. The client counts from when it *sent* the confirmed request. Counting from the reply is the trap: a
+1. The client counts from when it *sent* the confirmed request. Counting from the reply would be wrong: a
    delayed reply would extend the lease beyond the leader's.
 2. The leader confirms only after a quorum has shown that it still leads (``shards/replica/group/reads.py``).
    So any later leader is elected after the keepalive was sent, and it restarts the lease at its election.
-3. The client takes 2 % off, because clocks run at different rates. They need not show the same time.
+3. The client shortens its lease by 2 %, because clocks run at different rates. The clocks need not be
+   synchronized.
 4. A lost lease stays lost, even if a confirmation follows: the holder may have been told already.
 
 At the deadline, ``SessionCore.poll`` reports the lease as lost, and the driver cancels each ``LeaseGuard``
@@ -26,8 +28,8 @@ At the deadline, ``SessionCore.poll`` reports the lease as lost, and the driver 
 again, and that clock runs while the host sleeps. A process can still be paused between a check and its next
 action. Only a fencing token protects against that.
 
-``joins.py`` keeps the same order while a slot moves, and ``router/client/holds.py`` while a lock is deleted.
-``pins.py`` says for how long the client keeps a lease.
+``joins.py`` keeps this guarantee while a slot moves. ``router/client/holds.py`` keeps it while a lock is
+deleted. ``pins.py`` says for how long the client keeps a lease.
 """
 
 from __future__ import annotations
@@ -91,7 +93,7 @@ class LeaseClock:
 
     @property
     def deadline_ms(self) -> int:
-        """The time at which the lease expires, unless the group confirms it earlier."""
+        """The time at which the lease expires, unless it is renewed before then."""
         return self.confirmed_ms + self._lease_ms
 
     def is_alive(self, now_ms: int) -> bool:
@@ -128,8 +130,8 @@ class LeaseClock:
 
 
 class SlotLease:
-    """The lease under which locks and other things are held in a slot. If the slot moves to another group,
-    this object follows it to its lease there."""
+    """The lease under which the client holds grants, such as locks, in one slot. If the slot moves to another
+    group, this object switches to the slot's lease in that group."""
 
     __slots__ = ("_hold_count", "_is_pinned", "_watchers", "clock")
 
@@ -164,8 +166,8 @@ class SlotLease:
         self.clock.watchers.discard(watcher)
 
     def follow(self, clock: LeaseClock) -> None:
-        """Switches the slot to ``clock``, its lease in the group to which it has moved. The slot's grants,
-        and the watchers that wait to be told of the lease's loss, now depend on that lease."""
+        """Switches the slot to ``clock``, its lease in the group to which it has moved. The slot's grants and
+        watchers are transferred to that lease."""
         previous, self.clock = self.clock, clock
         previous.hold_count -= self._hold_count
         clock.hold_count += self._hold_count

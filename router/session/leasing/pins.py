@@ -1,18 +1,19 @@
 """Decides when to pin a lease, so that everything a session holds lasts as long as the session.
 
-A client gives up leases that are not in use: it leaves an idle group, and does not follow an idle slot that
-moves. So everything that may depend on the session must count in its slot's ``SlotLease``. A command keeps
-the lease until it is answered. From then on its handle counts the grant, until that is released.
+A client gives up leases that are not in use: it leaves an idle group, and does not renew its lease in an idle
+slot that has moved. So everything that may depend on the session must be counted in its slot's ``SlotLease``.
+A command keeps the lease in use until it is answered. After that, the command's handle counts the grant until
+the grant is released.
 
-Two kinds of commands leave something that no handle can count:
+Two kinds of commands can create state that depends on the session, without any handle knowing of it:
 
 - A command to a user's state machine. The class may call ``hold``, or just store the session's number, and
   the answer does not reveal whether it did.
 - A write that binds an entry of a map to the session, if its caller never gets the answer. A withdrawal gives
   back all other grants, but cannot bring back the entry's previous value, so the entry stays.
 
-These *pin* the lease: it stays in use until it is lost or the client closes. A needless pin only costs
-keepalives, so the client pins when in doubt.
+These commands *pin* the lease, which then stays in use until it is lost or the client closes. A needless pin
+only costs keepalives, so the client pins when in doubt.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def must_pin_lease(call: Call, answer: Answer) -> bool:
         return answer.code == Code.OK or call.sends > 1
     if call.withdraws is not None:
         return _may_bind(call.withdraws)
-    # A retry that is refused before the log leaves the outcome unknown.
+    # If a retry is refused before it reaches the log, the command's outcome stays unknown.
     return call.deferred and call.sends > 1 and not answer.revision and _may_bind(call)
 
 

@@ -1,6 +1,7 @@
-"""How the session reaches the nodes. Start with ``routes.py``: the connections, and the route to each group.
+"""How the session reaches the nodes. Start with ``routes.py``, which tracks the connections and the route to
+each group.
 
-- ``connections.py``: which connections to open and close, and the requests that leave on each
+- ``connections.py``: which connections to open and close, and which requests to send on each connection
 - ``cluster.py``: the cluster's identity, its shard map and its leaders
 - ``node_requests.py``: status and admin requests, which any node answers
 """

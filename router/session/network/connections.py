@@ -1,11 +1,12 @@
-"""Which connections to open and close, and the requests that leave on each.
+"""Decides which connections to open and close, and which requests to send on each connection.
 
-A connection's *window* limits its unanswered bytes. Calls that wait can fill it, so the rule is that a full
-window never holds back what they wait for:
+A connection's *window* limits its unanswered bytes. Waiting calls can fill the window. To avoid deadlock, a
+full window must never block a request that those calls are waiting for:
 
-- A wait for a grant may need any other call. It leaves the window once the node has read it.
-- A wait for reserved data needs a FINISH, and first the attempt's commands in other slots. So FINISH always
-  passes, as do keepalives and the requests of registrations. :meth:`Outgoing.may_pass` decides on commands.
+- A call that waits for a grant may depend on any other call. So it stops counting once the node has read it.
+- A call may wait for data that a transaction has reserved. It then depends on that transaction's commands in
+  other slots, and on its FINISH. So a FINISH is sent even if the window is full, as are keepalives and the
+  requests that begin or end registrations. :meth:`Outgoing.may_pass` decides which commands are sent.
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ REFRESH_MS: Final = 30_000
 TICK_INTERVAL_MAX_MS: Final = 60_000
 """The client checks its timers at least this often."""
 _WINDOWS_MAX: Final = 4
-"""The hard limit on a connection's unanswered bytes, in windows. At this limit, no command may bypass a full
-window."""
+"""The hard limit on a connection's unanswered bytes, as a multiple of the normal limit (the window). Some
+commands may exceed the normal limit, but none may exceed the hard limit."""
 
 
 class RequestSource(Protocol):
@@ -54,7 +55,7 @@ class RequestSource(Protocol):
 
 
 class Outgoing:
-    """Collects the requests that leave on one connection at the next poll."""
+    """Collects the requests to send on one connection at the next poll."""
 
     __slots__ = ("_busy_slots", "_connections", "_highest_busy_slot", "_link", "_parts", "_size", "_traces")
 
@@ -68,7 +69,8 @@ class Outgoing:
         self._traces: list[list[Any]] = []
         """The request id and the trace context of each traced call in the frame."""
         self._busy_slots: set[int] | None = None
-        """The slots that have commands in the window; None until the window is full."""
+        """The slots that have unanswered commands on the connection. It is computed only once the connection
+        reaches its limit of unanswered bytes, and is None until then."""
         self._highest_busy_slot = -1
 
     @property
@@ -76,12 +78,13 @@ class Outgoing:
         return self._link.inflight_bytes < self._connections.settings.link_bytes_max
 
     def may_pass(self, call: Call) -> bool:
-        """Whether a slot's next command may be sent although the window is full.
+        """Returns whether a slot's next command may be sent although the connection has reached its limit of
+        unanswered bytes.
 
-        Each slot may have one command in flight, since its later commands would only queue after that one. A
-        large command must also be for a higher slot than all busy slots, which keeps the excess small. That
-        avoids deadlock, because transaction attempts reserve slots in ascending order, except for the small
-        shares of locks."""
+        A command may be sent if its slot has no other command in flight. A second command would only queue
+        after the first. To keep the excess small, a large command is sent only if its slot is higher than all
+        slots with commands in flight. That rule cannot cause a deadlock, because transactions reserve slots
+        in ascending order. Only their lock steps break that order, and those commands are small."""
         busy_slots, link = self._busy_slots, self._link
         if busy_slots is None:
             busy_slots = self._busy_slots = {
@@ -201,7 +204,7 @@ class Connections:
         A time in the past counts as ``now_ms``. Otherwise the next poll would seem late, and the session
         would conclude that the process was paused and restart all its timeouts.
 
-        A timer that is due but must wait for an event must not be scheduled again, or the client would
+        Do not call this for a timer that is already due but is blocked until some event. The client would
         busy-poll until that event.
         """
         if at_ms < self.wake_ms:
@@ -244,8 +247,8 @@ class Connections:
             outgoing = self._outgoing[link.connection] = Outgoing(self, link)
         if group.add_requests(now_ms, outgoing):
             return True
-        # The reply to a map request proves that the node has read the waiting calls, which frees their room
-        # in the window.
+        # The reply to a map request proves that the node has read the earlier calls that wait for grants.
+        # Those calls then stop counting against the connection's limit.
         if link.unread_waits and not link.maps_due:
             outgoing.flush_frame()
             self.request_map(now_ms, link, if_newer=True)
@@ -290,8 +293,9 @@ class Connections:
 
     def on_opened(self, now_ms: int, link: NodeLink, seen: SeenState | None = None) -> None:
         """Sends the client's handshake (HELLO) on a connection that the driver has just opened. ``seen`` has
-        the highest revisions that the client has seen, by which a node on a database detects lost writes.
-        Raises ``PermissionDenied`` if the client's token must not be sent to that address."""
+        the highest revisions that the client has seen. A node that stores its data in a database uses them to
+        detect lost writes. Raises ``PermissionDenied`` if the client's token must not be sent to that
+        address."""
         link.heard_ms = now_ms
         token = "" if self._token is None else self._token(link.address)
         self.send(link, encode_hello(self._name, token=token, seen=seen))
@@ -309,7 +313,8 @@ class Connections:
         self.wake_by(now_ms, now_ms)
 
     def dial_for_group(self, now_ms: int, group: GroupId) -> None:
-        """Dials the group's leader, or a node with a replica if none is connected."""
+        """Dials the group's leader. If the leader is unknown and no node with a replica of the group is
+        connected, dials such a node."""
         node = self.routes.node_to_dial(group)
         if node is not None:
             self.dial_node(now_ms, node)
@@ -340,8 +345,8 @@ class Connections:
 
     def probe(self, now_ms: int, link: NodeLink, *, is_new: bool = False) -> None:
         """Checks whether a node is alive by requesting its shard map, which it answers at once. The node
-        sends the map only if it is newer than the client's. On a new connection (``is_new``) it always sends
-        the map, since the map also names the leaders."""
+        sends the map only if it is newer than the client's. On a new connection (``is_new``), the client asks
+        for the map regardless of its version, since the map also lists the current leaders."""
         if not link.is_probed:
             self.request_map(now_ms, link, if_newer=not is_new)
             link.is_probed, link.probed_ms = True, now_ms
@@ -354,8 +359,9 @@ class Connections:
         self.wake_by(now_ms, now_ms + self.settings.probe_ms)
 
     def probe_if_quiet(self, now_ms: int, link: NodeLink, quiet_ms: int) -> None:
-        """Probes a connection on which nothing has arrived for ``quiet_ms``. This is for connections that owe
-        no prompt answer, such as those with only watches, where silence alone does not show a failure."""
+        """Probes a connection on which nothing has arrived for ``quiet_ms``. Use this for connections that
+        owe no prompt answer, such as those that only carry watches. On such a connection, silence alone does
+        not show a failure."""
         if link.owes_answer:
             return
         if now_ms - link.heard_ms >= quiet_ms:
@@ -379,9 +385,9 @@ class Connections:
         self.wake_by(now_ms, now_ms)  # Connect to another node if there is no other.
 
     def tick(self, now_ms: int) -> tuple[list[NodeLink], list[NodeLink]]:
-        """Sends the liveness probes and opens the connections that are due. Returns two lists of connections:
-        those whose nodes have just stopped answering, and those to close because their nodes have not
-        answered for too long."""
+        """Sends the liveness probes that are due, and opens the connections that are due. Returns (silent,
+        dead), two lists of connections. A connection is silent if its node has just stopped answering. It is
+        dead, and must be closed, if its node has not answered for too long."""
         settings = self.settings
         silent_links: list[NodeLink] = []
         dead_links: list[NodeLink] = []

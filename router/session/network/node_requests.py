@@ -1,6 +1,6 @@
 """Requests that any node answers: status, administration, and waiting for a connection.
 
-If a connection is lost, its requests go to another node, unless they must not take effect twice. This module
+If a connection is lost, its idempotent requests are resent to another node. This module
 also reports why no node is connected.
 """
 
@@ -29,9 +29,9 @@ map."""
 _NON_IDEMPOTENT_OPS: Final = frozenset(("group-add", "group-split"))
 """The admin operations that are not idempotent, and so are never sent twice."""
 REFUSED_MAX: Final = 20
-"""After this many UNAVAILABLE answers in a row, the client asks all nodes in turn until one succeeds. Until
-then it stays with one node, because an election takes less time than that, and the node that knew the
-previous leader should learn of the new leader."""
+"""The number of consecutive UNAVAILABLE answers after which the client tries all nodes in turn, until one
+succeeds. Below this number, the client stays with one node. An election takes less time than these retries,
+and a node that knew the previous leader should learn of the new leader."""
 _SHOWN_MAX: Final = 8
 """The maximum number of addresses that an error message lists."""
 _MAY_HAVE_STOPPED: Final = " while the client connected; the node may have stopped"
@@ -59,8 +59,8 @@ class NodeRequests:
         self._dispatcher: Final = dispatcher
         self._in_flight: dict[int, tuple[Call, NodeLink]] = {}
         self._map_waits: dict[Call, dict[NodeLink, int]] = {}
-        """For each call that waits for shard maps: how many more MAP frames each node must send until it has
-        answered this call's request."""
+        """Maps each call that waits for shard maps to the connections that it has asked. For each connection,
+        the value counts the MAP frames that are still due, up to and including the reply to this call."""
         self._unsent: list[Call] = []
         self._avoided: NodeLink | None = None
         """The connection to the last node that repeatedly failed to reach a leader. Requests go to the next
@@ -68,7 +68,8 @@ class NodeRequests:
         self._unavailable_count = 0
         """How many requests in a row were answered UNAVAILABLE, because the node could not reach a leader."""
         self._must_dial = False
-        """Whether to connect to the other nodes, since the connected ones may be cut off from a majority."""
+        """Whether the client should connect to more nodes, because the connected nodes may be cut off from
+        the majority."""
         self._next_id = 1
 
     def status(self, with_hashes: bool, *, token: Any = None) -> Call:
@@ -90,9 +91,10 @@ class NodeRequests:
         )
 
     def shard_map(self, *, everywhere: bool = False, token: Any = None) -> Call:
-        """Starts asking one connected node for its shard map, or all of them with ``everywhere``. The call
-        finishes once the client's map is at least as new as theirs. Asking all helps because a slow or
-        freshly started node learns later than others that slots have moved."""
+        """Starts asking one connected node for its shard map. If ``everywhere`` is true, asks all connected
+        nodes. The call finishes once the client's map is at least as new as the maps of the asked nodes.
+        Asking all nodes helps because a slow or freshly started node learns of slot moves later than
+        others."""
         return self._begin(Call(CallKind.STATUS, _MAP, int(everywhere), NO_ARGUMENTS, b""), token)
 
     def reach(self, now_ms: int, *, token: Any = None) -> Call:
@@ -147,7 +149,8 @@ class NodeRequests:
 
     @property
     def awaits_standby(self) -> bool:
-        """Whether the cluster's only node was lost a moment ago, so that another process may take over."""
+        """Whether a standby process may be about to take over, because the cluster's only node was lost a
+        moment ago."""
         return self._connections.routes.awaits_standby
 
     # --- Events -------------------------------------------------------------------------------------
@@ -254,8 +257,8 @@ class NodeRequests:
                 self._dispatcher.context.finish(call, None, OutcomeUnknown(_ANSWER_LOST))
 
     def on_link_silent(self, link: NodeLink) -> None:
-        """Queues the requests that were sent to a silent node for another node, except those that must not
-        take effect twice."""
+        """Queues the idempotent requests that were sent to a silent node, so that they are resent to another
+        node."""
         for call in [call for call, due in self._map_waits.items() if link in due]:
             del self._map_waits[call]
             self._unsent.append(call)

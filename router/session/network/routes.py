@@ -1,19 +1,19 @@
 """The client's connections to nodes, and the route to each group.
 
 One reachable address is enough: any node sends the shard map. The client connects to a group's leader when it
-first needs it. Until then, any connected node forwards requests.
+first uses that group. Until then, any connected node forwards requests.
 
 A client's connection delivers its frames in order. Probes and keepalives queue up after its *uploads*, the
-requests of 8 KiB or more that the node has not read yet. Copies sent through another node would fill the same
-links, so the client waits longer instead:
+requests of 8 KiB or more that the node has not read yet. Resending the uploads through another node would
+fill the same network links, so the client waits longer instead:
 
-- While TCP acknowledges more of an upload, the node does not count as silent, nor do the calls sent after the
-  upload count as overdue (``core.py``). Only Linux reports this progress.
-- Without such progress, a node may be silent 1 s longer for each MB of uploads, including cancelled ones.
-- While its node answers, a call waits 4 s longer for each unanswered MB on its connection, and another 33 s
-  for each MB in its own group (``groups.py``).
-- The 1 s and the 33 s double each time that a call is sent again, up to 64 times as much.
-- The time in which a large answer arrives does not count against the calls of its connection.
+- While TCP acknowledges more of an upload, the node does not count as silent, and later calls do not count as
+  overdue (``core.py``). Only Linux reports this progress.
+- Without such progress, a node may be silent 1 s longer for each MB of uploads, including cancelled uploads.
+- If the node is responsive, a call's timeout grows by 4 s for each unanswered MB on the connection. It grows
+  by another 33 s for each MB that goes to the call's own group (``groups.py``).
+- The allowances of 1 s and 33 s double each time that a call is resent, up to a factor of 64.
+- The time spent receiving a large answer does not count towards the timeouts of that connection's calls.
 - Keepalives that would queue up after large calls or answers also go through another node. An unconfirmed
   lease then does not make the client reroute its calls.
 """
@@ -33,12 +33,13 @@ from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Connection, Role, State
 
 BULK_BYTES_PER_MS: Final = 1000
-"""The upload rate that the client assumes for a first try when it cannot observe progress. Timeouts grow by
+"""The assumed upload rate for a request's first try, if the client cannot observe progress. Timeouts grow by
 the time that large requests take at this rate."""
 _DOUBLINGS_MAX: Final = 6
 QUICK_DIAL_MS: Final = 200
 TAKEOVER_MS: Final = 4000
-"""For this time after the loss of a cluster's only node, the client expects a standby at another address."""
+"""How long the client expects a standby to take over at another address, after it has lost a cluster's only
+node."""
 
 
 def timeout_weight(call: Call) -> int:
@@ -106,8 +107,8 @@ class NodeLink:
         host name, so that the next try will most likely fail the same way. It is False for a timeout, and for
         a node that is still starting."""
         self.heard_ms = now_ms
-        """The time from which the node's silence is measured: when it last sent something, or when it next
-        began to owe an answer."""
+        """The time from which the node's silence is measured. It is reset when the node sends something, and
+        when an idle connection gets a new request."""
         self.awaits_reply = False
         """Whether the node owes a prompt reply to a frame other than a call, such as a keepalive. Any
         received data resets it."""
@@ -121,15 +122,17 @@ class NodeLink:
         self.requests: dict[int, Call] = {}
         """Calls sent and not answered, by request id."""
         self.inflight_bytes = 0
-        """The total size of the calls in ``requests``, not counting waits for a grant that the node has
-        already read."""
+        """The total size of the calls in ``requests``. A call that waits for a grant stops counting once the
+        node has read it."""
         self.unread_waits: Final[dict[int, int]] = {}
-        """By request id: the size of each wait for a grant that the node may not have read yet."""
+        """The calls that wait for a grant and that the node may not have read yet. Maps each request id to
+        the call's size."""
         self.uploads: Final[deque[tuple[int, int]]] = deque()
         """The id and :func:`timeout_weight` of each large request that the node may not have read yet. These
         requests delay probes and keepalives, even if their calls have since gone to another node."""
         self.delivered_bytes = 0
-        """The bytes that the node's host had acknowledged when an upload last made progress."""
+        """The total number of bytes that TCP had acknowledged on this connection when an upload last made
+        progress."""
         self.download_ms = 0
         """The time spent receiving large frames since the last tick. Other answers were delayed by that
         time."""
@@ -137,7 +140,8 @@ class NodeLink:
         """The id of the last request sent before the latest MAP_REQUEST. Once that map arrives, the node has
         read all requests up to this id."""
         self.prompt_count = 0
-        """How many of ``requests`` the node should answer promptly, unlike a wait for a lock."""
+        """The number of calls in ``requests`` that the node should answer promptly. A wait for a lock, for
+        example, does not count."""
         self.maps_due = 0
         """The number of shard map requests that the node has not answered yet. It answers them in order."""
         self.streams = 0
@@ -295,8 +299,8 @@ class Routes:
         self._lost_ms: int | None = None
         """When the client last lost a node."""
         self.awaits_standby = False
-        """Whether the cluster's only node was lost less than ``TAKEOVER_MS`` before the last connection
-        failure, so that a standby may still take over at another address."""
+        """Whether a standby may still take over at another address. This is true if the cluster's only node
+        was lost recently: less than ``TAKEOVER_MS`` before the latest connection failure."""
         self._avoided: dict[tuple[GroupId, int], int] = {}
         self.links: dict[int, NodeLink] = {}
         """Every connection that exists or is being dialed, by its number."""
@@ -325,9 +329,10 @@ class Routes:
 
     @property
     def fatal_error(self) -> QuorateError | None:
-        """The error to report if the client has never connected and every given address has failed
-        permanently, for example because it speaks another protocol; otherwise None. ``PermissionDenied``
-        takes precedence over other errors, as it does for calls that began before the last address failed."""
+        """The error to report if the client can never connect, or else None. It is set if the client has
+        never connected, and every given address has failed permanently, for example because it speaks another
+        protocol. If the errors differ, ``PermissionDenied`` takes precedence. Calls that began before the
+        last address failed get that error too."""
         if self.was_up:
             return None
         errors = [error for address in self._seeds if (error := self._endpoints[address].error) is not None]
@@ -348,9 +353,10 @@ class Routes:
 
     @property
     def mismatch(self) -> ClusterMismatch | None:
-        """The error for all calls if every address that the user gave belongs to another cluster, and all
-        other known addresses refuse connections; otherwise None. One foreign address among several is not
-        enough, since a pod of another cluster may have inherited it."""
+        """The error with which all calls fail if another cluster has replaced the client's cluster, or else
+        None. It is set if every address that the user gave belongs to another cluster, and all other known
+        addresses refuse connections. One foreign address among several is not enough, since a pod of another
+        cluster may have inherited that address."""
         if not self.is_refused or not all(self._endpoints[address].is_foreign for address in self._seeds):
             return None
         return ClusterMismatch(
@@ -472,7 +478,8 @@ class Routes:
             endpoint.is_denied, endpoint.is_foreign = link.is_denied, link.is_foreign
             endpoint.is_refused = link.is_refused or error is not None
             wait_ms = endpoint.backoff.next_ms()
-            # While its leases last, the client must notice soon that an outage is over.
+            # While the client's leases are still valid, redial quickly, to notice soon when the outage is
+            # over.
             is_urgent = since_loss_ms < self._settings.timeout_ms and not error and not self._has_healthy_node
             is_quick = is_urgent and self.is_single_node
             longest_ms = QUICK_DIAL_MS if is_quick else self._settings.keepalive_urgent_ms
@@ -508,8 +515,8 @@ class Routes:
 
     def adopt_map(self, shard_map: ShardMap) -> None:
         """Adopts a shard map. From a map that is older than the client's, only the leaders are taken. From
-        now on the client may dial every node in the adopted map, because the addresses that the user gave may
-        disappear for good."""
+        now on the client may dial every node in the adopted map. It needs these addresses, because the
+        addresses that the user gave may disappear for good."""
         if self.shard_map is None or shard_map.version >= self.shard_map.version:
             self.shard_map = shard_map
             current_addresses = {
@@ -566,8 +573,8 @@ class Routes:
         good choice; None if no connected node answers.
 
         It prefers nodes that have not recently failed to serve the group, and then nodes with a replica.
-        Among nodes that have failed, the reported leader comes first, because that report is newer than its
-        failure. Then comes the node whose failure is the oldest.
+        Among nodes that have failed, it prefers a node that has since been reported as the leader. After
+        that, it prefers the node with the oldest failure.
         """
         members, leader = replica_nodes(self.shard_map, group), self.leaders.get(group)
         best_links: list[NodeLink] = []

@@ -1,9 +1,10 @@
 """Holds answers back until the client's watches have received the events that led to them.
 
-So a program never learns a revision from a call before its own watches show it. An answer waits until every
-stream of its group that has caught up has all events up to the answer's revision. If a stream lags, it moves
-to the leader's node, or to the node that answered. If a watch's buffer is full, the watch ends, because the
-task that should empty it may be the one that waits for the answer.
+So a program never learns a revision from a call before its own watches show that revision. An answer waits
+until each watch stream in its group has all events up to the answer's revision. Streams that are still
+catching up are ignored. If a stream lags, the client moves it to the leader's node, or to the node that
+answered. If a watch's buffer is full, the watch ends. Otherwise the program could deadlock: the task that
+reads the watch may be waiting for the answer.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from quorate.router.session.network.routes import NodeLink
 from quorate.router.session.watching.streams import SessionWatch, StreamsByGroup, WatchStream
 
 MOVE_TO_LEADER_MS: Final = 20
-"""A stream that delays an answer for this long moves to the leader's node if that is connected, since the
-leader sends events before answers."""
+"""If a stream delays an answer for this long, the client moves the stream to the leader's node, provided that
+the node is connected. The leader sends events before answers."""
 LAG_MS: Final = 200
-"""A stream that delays an answer for this long moves to the node that answered."""
+"""If a stream delays an answer for this long, the client moves the stream to the node that sent the
+answer."""
 FULL_BUFFER_MS: Final = 1000
 """The client ends a watch whose full buffer has delayed an answer for this long."""
 HOLD_MAX_MS: Final = 10_000
@@ -44,8 +46,8 @@ class Held(NamedTuple):
 
 
 class StreamOwner(Protocol):
-    """The operations on a session's watches that :class:`HeldAnswers` needs, to find the watch streams that
-    lag, and to move or end them."""
+    """The interface through which :class:`HeldAnswers` uses a session's watches. It finds the watch streams
+    that lag, and moves or ends them."""
 
     @property
     def streams(self) -> StreamsByGroup:
@@ -100,8 +102,8 @@ class HeldAnswers:
         return complete_revision
 
     def release(self, now_ms: int, group: GroupId) -> None:
-        """Releases the group's answers that were held back for watch events, if no watch still lacks these
-        events. Call it when a watch stream advances or ends."""
+        """Releases each of the group's held answers whose events have now reached all watches. Call this when
+        a watch stream advances or ends."""
         held_answers = self._held.get(group)
         if held_answers is None:
             return
@@ -129,8 +131,8 @@ class HeldAnswers:
         ]
 
     def tick(self, now_ms: int) -> None:
-        """Moves to another node, or ends, each watch stream whose missing events have held back the answers
-        to calls for too long."""
+        """Handles the watch streams that have delayed answers for too long. Each such stream is moved to
+        another node, or its watch is ended."""
         for group in list(self._held):
             self.release(now_ms, group)  # An event also proves that all earlier events have arrived.
             held_answers = self._held.get(group)
@@ -150,8 +152,8 @@ class HeldAnswers:
                     self._resolve_delay(now_ms, stream, oldest, waited_ms)
 
     def _is_cut_off(self, held: Held) -> bool:
-        """Whether the client can reach neither the node that sent the held answer nor the node of the group's
-        leader."""
+        """Returns whether both of these nodes are unreachable: the node that sent the held answer, and the
+        node of the group's leader."""
         routes = self._connections.routes
         leader = routes.leaders.get(GroupId(held.call.group))
         return not any(
@@ -181,8 +183,8 @@ class HeldAnswers:
                 self._owner.ask(now_ms, stream, link)
 
     def _pick_fresher_link(self, stream: WatchStream, oldest: Held, waited_ms: int) -> NodeLink | None:
-        """Returns a connection to which a lagging watch stream should move, or None. The answer ``oldest``
-        has waited ``waited_ms`` for the stream's events.
+        """Returns a connection to which a lagging watch stream should move, or None. ``oldest`` is the oldest
+        held answer, and ``waited_ms`` is how long it has waited for the stream's events.
 
         The first choice is the leader's node, which has applied the answer's revision. After ``LAG_MS``, the
         second choice is the node that answered, which may only have forwarded the call.

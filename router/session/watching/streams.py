@@ -20,8 +20,8 @@ _PROGRESS: Final = StreamEvent(-1, 0, 0, PROGRESS)
 
 
 class WatchStream:
-    """The part of a watch that receives one partition's events. It tracks how far they have arrived, so that
-    each event is delivered once even if another node takes over sending them."""
+    """Receives the events of one partition for a watch. The stream tracks its position, so that each event is
+    delivered once even if the client switches to another node."""
 
     __slots__ = (
         "asked_ms",
@@ -58,10 +58,10 @@ class WatchStream:
         self.session: GroupSession | None = None
         """The client's state for the group that owns the slot according to the shard map."""
         self.buffered_event = after
-        """The mark (revision and index) of the last event that was buffered or skipped. None if the watch
-        starts from now and no node has answered yet."""
+        """The position (revision and index) of the last event that was buffered or skipped. None if the watch
+        starts at the current time and no node has answered yet."""
         self.taken_event = after or 0
-        """The mark (revision and index) of the last event that the user took."""
+        """The position (revision and index) of the last event that the program has taken from the buffer."""
         self.complete_revision = 0
         """All events up to this revision are buffered."""
         self.delays_answers = False
@@ -74,7 +74,8 @@ class WatchStream:
         """Whether the slot has left its group, and all its events from that group have arrived. The group's
         answers then no longer wait for this stream."""
         self.staged: Final[list[tuple[WireEvent, int]]] = []
-        """Events that wait for the rest of their revision, with their sizes."""
+        """The events, with their sizes, that are held until the other events of the same revision have
+        arrived."""
         self.pending_count = 0
         """The number of events that are buffered and not yet taken by the user."""
         self.buffered_bytes = 0
@@ -134,8 +135,8 @@ class WatchStream:
 
     def on_slot_arrived(self) -> None:
         """Records that a group serves the watched partition's slot, as after a move, and resets the stream's
-        backoff. If the client had stopped delaying answers for this stream's events during the move, it
-        delays them again, so that a call's result never comes before its watch events."""
+        backoff. During a move, answers do not wait for this stream. From now on they wait again, so that a
+        call's result never comes before its watch events."""
         self.delays_answers = self.delays_answers or self.is_complete
         self.is_complete = False
         self.tries = self.retry_ms = 0
@@ -212,7 +213,8 @@ class SessionWatch:
         token: Any,
     ) -> None:
         self.ref: Final = Reference(ref.namespace, ref.name, ref.type, None, None)
-        """The watch's own reference, so that calls which resolve the same name do not change what is watched.
+        """The watch's private copy of the reference. Other calls may resolve the same name to a newer
+        primitive, and that must not change what is watched.
         """
         self.after: Final = after
         self.key: Final = prefix or b"" if key is None else key
@@ -234,10 +236,10 @@ class SessionWatch:
         self.error: QuorateError | None = None
         """The error that ended the watch, if any. It is raised once the buffer is empty."""
         self.keeps_writes_whole = False
-        """Whether the user gets an event only once its revision is complete."""
+        """Whether the user gets an event only after all events of the same revision have arrived."""
         self.follows_name = False
-        """Whether a deletion shows as ``cleared`` events, and the watch continues with the name's next
-        primitive."""
+        """Whether the watch survives a deletion of its primitive. If so, it reports the deletion as
+        ``cleared`` events, and continues with the next primitive of that name."""
         self.deleted_primitive: PrimitiveId | None = None
         """The id of the watched name's deleted primitive. Lookups that return it are ignored, since the
         catalog keeps it until the deletion is complete."""
@@ -324,10 +326,10 @@ class SessionWatch:
         return item
 
     def report_progress(self, now_ms: int, every_ms: int) -> bool:
-        """Buffers a progress event, which tells the reader that the watch's position has advanced without a
-        change to deliver. Does nothing if the position is unchanged or other events are buffered. Returns
-        False if a report is needed but the last one was less than ``every_ms`` ago, so that the caller must
-        try again later."""
+        """Buffers a progress event, which tells the reader that the watch's position has advanced although no
+        watched data has changed. Does nothing if the position is unchanged or other events are buffered.
+        Returns False if a report is needed, but the previous report was less than ``every_ms`` ago. The
+        caller must then try again later."""
         if self._buffer or not self.streams or not self.is_live:
             return True
         taken_marks = self.taken_events()

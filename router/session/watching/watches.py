@@ -1,19 +1,19 @@
-"""All watches of a session, and why a watch neither misses nor repeats an event.
+"""Manages all watches of a session. This text explains why a watch neither misses nor repeats an event.
 
 A watch has one *stream* for each partition (``streams.py``). Events are replicated, and each has a revision
-and a number within it, the same on every replica. Streams are not replicated: any node with a replica serves
-one from its own history (``shards/engine/watches/group_watches.py``). So the client alone remembers how far a
-stream has come.
+and a number within that revision. Both are the same on every replica. Streams are not replicated: any node
+with a replica can serve a stream from its own history (``shards/engine/watches/group_watches.py``). So the
+client alone remembers the position of each stream.
 
     idle ── WATCH ──▶ asking ── WATCHING ──▶ served
       ▲                 │                      │      a timeout, a refusal, a lost connection, a moved slot
       └─────────────────┴──────────────────────┘
 
-A stream has three marks:
+A stream tracks three positions:
 
 - ``buffered_event``: the last event that arrived. The next WATCH asks for the events after it, and the client
   drops any event that is not later.
-- ``taken_event``: the last event that the program took. The watch's public position rests on it.
+- ``taken_event``: the last event that the program took. The watch's public position is based on it.
 - ``complete_revision``: all events up to this revision have arrived. Later events advance it, and so do the
   node's *watermarks*. Answers to calls wait for it (``held_answers.py``).
 
@@ -22,11 +22,12 @@ node for the events after 9, while the program continues with 7. Had the program
 would resume from the position after 6. A moved slot is handled like a dead node: its history moves with it,
 and its revisions keep growing in the target group.
 
-The trap is that an event of revision 9 does not complete that revision: one command may emit several events.
-So a stream resumes at a revision *and* a number, and an event proves only the revisions before its own.
+One command may emit several events, so an event of revision 9 need not be the last event of that revision.
+So a stream resumes at a revision *and* a number, and an event proves only that earlier revisions are
+complete.
 
 Back-pressure works by *credit*. A node sends at most a window of bytes ahead of the program, and the client
-gives more credit when half of the window has been taken.
+gives more credit when the program has consumed half of the window.
 """
 
 from __future__ import annotations
@@ -74,8 +75,8 @@ PROGRESS_MS: Final = 1000
 """A watch reports progress at most this often."""
 LOOKUP_RETRY_FIRST_MS: Final = 100
 LOOKUP_RETRY_MAX_MS: Final = 1000
-"""A watch looks up a missing name again after a wait that doubles from ``LOOKUP_RETRY_FIRST_MS`` to
-``LOOKUP_RETRY_MAX_MS``."""
+"""The bounds of the delay before a watch looks up a missing name again. The delay starts at
+``LOOKUP_RETRY_FIRST_MS``, and doubles up to ``LOOKUP_RETRY_MAX_MS``."""
 WATCH_TIMEOUT_MS: Final = 1500
 """The client gives up on a node that has not answered a WATCH for this long."""
 RETRY_FIRST_MS: Final = 20
@@ -218,7 +219,8 @@ class Watches:
             self.fail(now_ms, watch, error)
 
     def wake(self, watch: SessionWatch) -> None:
-        """Marks a watch as having news, so that the next poll tells the driver to wake the watch's reader."""
+        """Marks a watch as having new events or an error, so that the next poll tells the driver to wake the
+        watch's reader."""
         if not watch.has_news:
             watch.has_news = True
             self.woken.append(watch)
@@ -324,8 +326,8 @@ class Watches:
     # --- Requesting streams -------------------------------------------------------------------------
 
     def send(self, now_ms: int) -> None:
-        """Asks nodes for the events of watched partitions that no node serves yet, and gives nodes
-        flow-control credit for more events."""
+        """Sends a WATCH request for each stream that no node serves yet. Also sends the flow-control credit
+        that is due, so that nodes can send more events."""
         if self._idle:
             for stream in list(self._idle):
                 self._open(now_ms, stream)
@@ -347,8 +349,8 @@ class Watches:
 
     def _denial_by_replicas(self, group: GroupId) -> PermissionDenied | None:
         """Returns the error with which to end a watch if every node with a replica of the group denies the
-        client access; otherwise None. This applies only to a client that runs inside a node's process, since
-        its own node admits it even if all other nodes do not."""
+        client access; otherwise None. The check applies only to a client that runs inside a node's process.
+        Such a client stays connected to its own node, even if all other nodes deny it access."""
         routes = self._connections.routes
         if not self._connections.settings.is_in_node:
             return None
@@ -365,7 +367,7 @@ class Watches:
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Chooses the connection on which to watch a group: the connection to its leader, or else to another
-        node with a replica. Dials such nodes and returns None if none is connected and answering."""
+        node with a replica. If no such node is connected and answering, dials them and returns None."""
         routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
         leader, best_link, best_rank = routes.leaders.get(group), None, 4
@@ -475,7 +477,8 @@ class Watches:
         if stream is None:
             return
         stream.on_served(revision)
-        # This shows the node that this client requests watermarks whenever it needs them.
+        # Send one request at once. It tells the node that this client will ask for watermarks whenever it
+        # needs them.
         self._send_watermark_request(now_ms, stream, link)
         self._asking.pop(stream, None)
         watch = stream.watch
@@ -511,9 +514,9 @@ class Watches:
                 watch.buffer(stream, event, size)
 
     def _unstage(self, stream: WatchStream) -> None:
-        """For a watch that delivers all events of one write together: passes the collected events to the
-        reader once their revision has fully arrived, or once the node can send no more, as when flow control
-        stops it."""
+        """Moves a stream's staged events to the watch's buffer. Events are staged if the watch delivers all
+        events of one write together. They are released once their revision has fully arrived. They are also
+        released if the node can send no more, for example because of flow control."""
         staged = stream.staged
         if staged and (
             staged[0][0].revision <= stream.complete_revision or stream.is_complete or stream.is_full

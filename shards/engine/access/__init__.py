@@ -6,9 +6,9 @@
 - ``decisions.py``: the results that the rules can return
 - ``control.py``: carries out those decisions, and closes connections that have lost a right
 - ``guard.py``: the rights of one connection, which its requests carry with them
-- ``holds.py``: ends sessions that hold something which their user may not write
+- ``holds.py``: ends a session if it holds a grant that its user may no longer write
 - ``check_queue.py``: paces the checks of ``holds.py``, fairly among groups and users
-- ``subjects.py``: which primitive an id stands for, and the requests that wait for the answer
+- ``subjects.py``: resolves primitive ids to names, and queues the requests that wait for that
 - ``alarms.py``: the commands that change etcd's alarms, which only administrators may send
 - ``audit.py``: what the audit log records
 """

@@ -1,6 +1,6 @@
 """The contents of the audit log: changes by administrators, and requests that a node has refused.
 
-A node that keeps an audit log gives the engine an :class:`Audit` that writes it, see
+If a node keeps an audit log, it gives the engine an :class:`Audit` object that writes the log; see
 ``shards/runtime/process/audit_file.py``.
 """
 
@@ -24,7 +24,8 @@ class Caller(NamedTuple):
     address: str
     """The caller's host; empty for a client in the node's own process."""
     user: str = ""
-    """The user of the caller's token, else the name in its certificate; empty if it presented neither."""
+    """The user that the caller's token belongs to. Without a token, it is the name in the caller's
+    certificate. Empty if the caller presented neither."""
     token: str = ""
     """The id of the caller's token; empty if it presented none."""
     is_trusted: bool = False
@@ -38,24 +39,25 @@ class Caller(NamedTuple):
     """Whether the connection uses TLS. Set only in the Caller that is derived from the connection itself, not
     in a Caller that is derived from a token."""
     has_bad_token: bool = False
-    """Whether the caller presented an invalid token beside its certificate. Once access control is on, such a
+    """Whether the caller presented both a certificate and an invalid token. Once access control is on, such a
     caller cannot connect."""
     outlives_token: bool = False
-    """Whether the caller is the node's own client for a gRPC session. The session checks the token, and needs
-    this client for the results of its last calls."""
+    """Whether the caller stays connected after its token becomes invalid. This is set for the node's internal
+    client of a gRPC session. That session checks the token itself, and still needs the client to get the
+    results of its last calls."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")
 
 
 class Outcome:
-    """The words by which the audit log says how a request ended."""
+    """The possible outcomes of a request, as the audit log writes them."""
 
     DONE: Final = "done"
     REFUSED: Final = "refused"
     """The request was not allowed, or could not be carried out as given. Nothing has changed."""
     FAILED: Final = "failed"
-    """The cluster could not carry out the request at that time. Nothing has changed."""
+    """The cluster was temporarily unable to carry out the request. Nothing has changed."""
     UNKNOWN: Final = "unknown"
     """No answer arrived in time. The request may have been carried out."""
 
@@ -123,15 +125,16 @@ TARGET_FORMATS: Final[dict[str, str]] = {
     "token-add": "token {0} of {1}",
     "token-revoke": "token {0}",
     "group-transfer": "group {0} to {node1}",
-    # A caller may give the id as text, or in the group's place.
+    # Truncate both arguments: a caller may pass the secret session id as text, or as the group argument.
     "session-end": f"session {{1:.{SESSION_DIGITS}}} in group {{0:.{SESSION_DIGITS}}}",
     "backup": "cluster",
     "quota-set": "namespace {0}, {1} keys",
     "limits-set": "namespace {0}, limits {rest}",
 }
-"""How the log shows the arguments of each operation: ``{0}`` is the first one, ``{node0}`` the name of the
-node with that id, ``{rest}`` all but the first one, ``{grant}`` the scope of a right. An operation
-that is missing here shows none of its arguments, so that no secret gets into the log by mistake."""
+"""Maps each admin operation to the template that formats its arguments for the audit log. ``{0}`` is the
+first argument. ``{node0}`` is the name of the node whose id is the first argument. ``{rest}`` is all
+arguments after the first. ``{grant}`` is the scope of a right. If an operation is missing here, none of its
+arguments is logged, so that no secret gets into the log by mistake."""
 _NOT_GIVEN: Final = ["?"] * 6
 
 

@@ -8,14 +8,16 @@ from typing import Final
 
 RUNNING_MAX: Final = 1024
 RUNNING_PER_GROUP_MAX: Final = 32
-"""The maximum number of checks that a node has started and not finished: in total, and for one group."""
+"""The limits on the checks that a node runs at the same time. ``RUNNING_MAX`` is the total, and
+``RUNNING_PER_GROUP_MAX`` is the limit for one group."""
 
 Start = Callable[[], object]
 """A function that starts one check."""
 
 
 class CheckQueue:
-    """The checks that wait to start. Groups take turns, and so do the users within each group."""
+    """A queue of the permission checks that wait to start. Groups are served round-robin, and so are the
+    users within each group."""
 
     def __init__(self) -> None:
         self._queued: Final[dict[int, dict[str, deque[Start]]]] = {}

@@ -2,14 +2,15 @@
 
 The node that a client is connected to checks each request before serving or forwarding it. That node knows
 who the client is, and nodes trust one another. Each open connection has a :class:`Guard` with its rights;
-without a guard, nothing is served. Most requests pass the guard's fast path: access control is off, the user
-is an administrator, or the right for the primitive's id is cached. For any other request, ``rules.py``
-returns a decision, and this module carries it out: it serves the request, answers it, or makes a lookup and
-runs the rules again.
+without a guard, nothing is served. Most requests pass the guard's fast path. That path applies if access
+control is off, the user is an administrator, or the right for the primitive's id is cached. For any other
+request, ``rules.py`` returns a decision, and this module carries it out: it serves the request, answers it,
+or makes a lookup and runs the rules again.
 
 If a user loses a right, the node closes that user's connections. The client reconnects and resends its
 unanswered requests, including watches and waiting calls, so that all are checked again. The node then also
-ends the client's sessions that hold or wait for something that the user may not write (``holds.py``).
+checks the client's sessions. It ends a session that holds or awaits a grant in a primitive, if the user may
+no longer write that primitive (``holds.py``).
 """
 
 from __future__ import annotations
@@ -49,8 +50,8 @@ from quorate.shards.replica.system.access import NO_ACCESS, RIGHT_NAMES, Access,
 
 CLOSES_PER_TICK_MIN: Final = 20
 CLOSING_TICKS: Final = 20
-"""Closing the connections that lost rights is spread over about this many ticks, so that their clients do not
-all reconnect at once."""
+"""The number of ticks over which the node spreads closing the connections that have lost rights. This keeps
+their clients from all reconnecting at once."""
 READ_ONLY: Final[dict[str, int]] = {
     # None of these operations reveals a session's id, since a client that knows the id can release the
     # session's locks.
@@ -79,8 +80,8 @@ READ_ONLY: Final[dict[str, int]] = {
         Right.ADMIN,
     ),
 }
-"""The admin operations that change nothing, each with the right that it needs cluster-wide. A client may
-retry them after a timeout. Any other operation counts as a change, is audited, and needs ``Right.ADMIN``."""
+"""Maps each read-only admin operation to the cluster-wide right that it needs. A client may retry these
+operations after a timeout. Any other operation counts as a change, is audited, and needs ``Right.ADMIN``."""
 DENIED: Final = "denied"
 """The code with which a connection is refused if its client is not authenticated as a valid user."""
 _UNUSED_ID: Final = NO_PRIMITIVE.to_bytes()
@@ -227,8 +228,9 @@ class AccessControl:
         return not self._closing and self._holds.is_idle
 
     def tick(self, now_ms: int) -> None:
-        """Closes some of the connections that have lost rights. Also starts the queued background checks that
-        end a session if it has a grant, such as a lock, in a primitive that its user may not write."""
+        """Closes some of the connections that have lost rights. Also starts queued background checks of
+        sessions. Such a check ends a session if its user may not write a primitive, such as a lock, that the
+        session holds."""
         self._drop_withdrawn()
         closing = self._closing
         self._closes_per_tick = max(self._closes_per_tick, -(-len(closing) // CLOSING_TICKS))
@@ -241,10 +243,10 @@ class AccessControl:
     # --- Requests to groups -------------------------------------------------------------------------
 
     def check_request(self, guard: Guard, origin: Origin, group: GroupId, record: bytes) -> bool:
-        """Runs the full access check for a request that the connection's cached rights
-        (:meth:`Guard.permits`) did not allow. Returns True if the caller should serve the request now.
-        Otherwise this class answers or routes the request, possibly after it has looked up the primitive's
-        name."""
+        """Runs the full access check for a request. Call this if the connection's cached rights
+        (:meth:`Guard.permits`) did not allow the request. Returns True if the caller should serve the request
+        now. Otherwise this class answers or routes the request itself, possibly after looking up the
+        primitive's name."""
         decision = Rules(guard, self._subjects).decide(record)
         return self._carry_out(_Request(guard, origin, group, record), decision)
 
@@ -356,18 +358,18 @@ class AccessControl:
     def admit_keepalive(self, guard: Guard, group: int, session_id: bytes) -> bool:
         """Returns whether to serve a keepalive.
 
-        A user must not keep locks or other grants in primitives that the user may not write. If the session
-        is due for a background check of that rule, the check is queued. ``holds.py`` says when a renewal is
-        refused until that check has passed.
+        A user needs write access to keep a grant, such as a lock. A background check enforces that rule, and
+        this method queues the check if it is due for the session. ``holds.py`` says when a renewal is refused
+        until that check has passed.
         """
         return self._holds.admit(guard, group, session_id)
 
     def admit_renewal(self, guard: Guard, origin: Origin, group: int, record: bytes) -> bool:
         """Returns whether to serve a record that prolongs a session: REGISTER, JOIN or TAKE_OVER.
 
-        A user must not keep locks or other grants in primitives that the user may not write. If the session
-        is due for a background check of that rule, the check is queued. If the record must wait for the
-        check, this method answers the client with the error OVERLOADED, and returns False.
+        A user needs write access to keep a grant, such as a lock. A background check enforces that rule, and
+        this method queues the check if it is due for the session. If the record must wait for the check, this
+        method answers the client with the error OVERLOADED, and returns False.
         """
         if self._holds.admit(guard, group, record[SESSION_ID_AT:SESSION_ID_END]):
             return True
@@ -375,9 +377,9 @@ class AccessControl:
         return False
 
     def _on_holding_denied(self, guard: Guard, subject: Subject) -> None:
-        """Audits that a session was ended because it held or awaited a grant in the primitive ``subject``,
-        which its user may not write. Also queues the connection for closing, so that the client's waiting
-        calls are resent and checked again."""
+        """Writes an audit record for a session that was ended for lack of write access. The session held or
+        awaited a grant in the primitive ``subject``. Also queues the connection for closing, so that the
+        client's waiting calls are resent and checked again."""
         self._audit_refusal(guard, build_refusal(guard, subject, Right.WRITE, "holding"))
         if guard.is_open:
             self._closing.append(guard.connection)

@@ -38,15 +38,15 @@ class AllowAudited(Decision):
 
 
 class AllowRenewal(Decision):
-    """The access decision to serve a request that prolongs a session. The node checks in the background that
-    the user may write the primitives, such as locks, that the session holds. If too many such checks are
-    queued, the request is refused after all."""
+    """The access decision to serve a request that prolongs a session. The node then checks in the background
+    whether the user still has write access to everything that the session holds, such as locks. If too many
+    such checks are queued, the request is refused instead."""
 
 
 class AllowWithoutId(Decision):
-    """The access decision to serve a command on the client's own session, such as a cancellation, but with
-    its primitive id replaced by an unused id. Such a command can return the result of an earlier command,
-    which must not come from a primitive that the user may not read."""
+    """The access decision to serve a session command, such as a cancellation, after replacing its primitive
+    id by an unused id. Such a command can return the result of an earlier command. With the real id, it could
+    reveal a result from a primitive that the user may not read."""
 
 
 class Deny(Decision):
@@ -59,8 +59,8 @@ class Deny(Decision):
 
 
 class Reply(Decision):
-    """The access decision to send the client the catalog's answer, without the names that the client may not
-    read."""
+    """The access decision to send the client a filtered answer from the catalog. The names that the client
+    may not read are removed."""
 
     def __init__(self, answer: bytes, refusal: Refusal | None = None) -> None:
         super().__init__(refusal)
@@ -72,7 +72,8 @@ class LookUpId(Decision):
     primitive has the id, the decision ``if_missing`` applies.
 
     If ``refusal`` is set, the node already knows that the primitive exists and that the user may not read it.
-    The node looks it up anyway, so that timing does not reveal that it exists, and then treats it as missing.
+    The node still does the lookup, so that the response time does not reveal that the primitive exists. It
+    then treats the primitive as missing.
     """
 
     def __init__(self, id: bytes, if_missing: Decision, refusal: Refusal | None = None) -> None:
@@ -82,8 +83,8 @@ class LookUpId(Decision):
 
 
 class LookUpNames(Decision):
-    """The access decision to send the request's group a catalog query that looks up or lists primitives'
-    names, and then to repeat the access check with the answer."""
+    """The access decision to query the catalog first, and then to repeat the access check with the catalog's
+    answer. The query goes to the request's group, and looks up or lists the names of primitives."""
 
     def __init__(self, query: bytes) -> None:
         super().__init__()
