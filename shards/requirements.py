@@ -1,4 +1,5 @@
-"""Checks for RocksDB and Linux, which nodes and some tools need but clients do not."""
+"""Checks that RocksDB is installed and that the system is Linux. Nodes and some tools need these, but clients
+do not."""
 
 from __future__ import annotations
 
@@ -9,7 +10,8 @@ from importlib.util import find_spec
 def require_rocksdb() -> None:
     """Raises ModuleNotFoundError, with advice on how to install it, if the package rocksdict is missing.
 
-    Importing the store calls this. So does a process that starts nodes without importing the store itself.
+    This function runs when the store's module is imported. A process that starts nodes without importing the
+    store also calls it.
     """
     if find_spec("rocksdict") is None:
         raise ModuleNotFoundError(

@@ -1,10 +1,12 @@
-"""Time in a group: the log time that deadlines refer to, and how a node paces timers that have expired.
+"""Keeps a group's log time, the clock that deadlines refer to. Also limits how fast a node fires expired
+timers.
 
 Log time is a replicated clock, in milliseconds. It may run late, but never early. A leader computes it as a
-base plus the monotonic time since its election. The base is the highest of three values: the log time in its
-own log, the time that it heard from the leader of its last entry's term, and the time that it saved before
-this start of the node (see ``shards/storage/store/log_times.py``). It ignores what it heard in other terms,
-since the entries of those terms may be gone.
+base plus the monotonic time since its election. The base is the highest of three values. The first is the log
+time in the new leader's own log. The second is the time in the last heartbeat that it received in the term of
+its last entry. The third is the time that it saved before the node restarted (see
+``shards/storage/store/log_times.py``). The leader ignores heartbeats from other terms, since the entries of
+those terms may be gone.
 """
 
 from __future__ import annotations
@@ -18,10 +20,10 @@ from quorate.raftgroup.types import EntryKind, Index, LogReader, Term
 INITIAL_TIMER_LIMIT: Final = 100
 TIMERS_MAX: Final = 1000
 ROWS_WANTED: Final = 1000
-"""The approximate number of rows that one log record which fires expired timers should write. Applying it
-then takes a few milliseconds on each replica."""
+"""The target for the number of rows written by one FIRE record, the log record that fires expired timers.
+Applying such a record then takes a few milliseconds on each replica."""
 OUTAGE_MS: Final = 1000
-"""A leader that is paused or applies nothing for this long has had an outage."""
+"""It counts as an outage if a leader is suspended, or applies no entry, for this long."""
 _SCAN_BYTES: Final = 1 << 16
 
 
@@ -40,8 +42,8 @@ def last_log_time_ms(log: LogReader, last: Index, applied: Index, applied_ms: in
 
 def find_last_timed_entry(log: LogReader, last: Index) -> tuple[Term, Index]:
     """Returns the (term, index) of the last entry, up to the index ``last``, that carries a log time. Only
-    entries with records do. If the log has no such entry, returns the (term, index) of the last entry that
-    compaction has removed."""
+    entries with records carry one. If the log has no such entry, returns the (term, index) of the last entry
+    that compaction has removed."""
     index, first = last, log.first_index()
     while index >= first:
         entry = log.entries(index, Index(index + 1), _SCAN_BYTES)[0]
@@ -74,9 +76,9 @@ class LogTime:
             self.heard_ms = log_time_ms
 
     def on_elected(self, now_ms: int, last_term: Term, log_ms: int) -> None:
-        """Starts the log time of a replica that becomes leader at ``now_ms``, from the latest log time that
-        it knows. ``last_term`` is the term of the last entry in its log, and ``log_ms`` the highest log time
-        there."""
+        """Starts the log time on a replica that becomes leader at ``now_ms``. The time resumes from the
+        latest log time that the replica knows. ``last_term`` is the term of the last entry in the replica's
+        log. ``log_ms`` is the highest log time in that log."""
         self._base_ms, self._elected_ms = max(log_ms, self.heartbeat_time_ms(last_term)), now_ms
 
     def heartbeat_time_ms(self, last_term: Term) -> int:
@@ -85,8 +87,8 @@ class LogTime:
         return self.heard_ms if self._heard_term == last_term else 0
 
     def on_quiesced(self) -> None:
-        """Remembers the log time of the leader's last heartbeat, when the group quiesces and heartbeats stop.
-        When the group wakes, this follower adds the elapsed time to that value."""
+        """Remembers the log time of the leader's last heartbeat, because the group is quiescing and
+        heartbeats will stop. When the group wakes, this follower adds the elapsed time to that value."""
         self._quiesced_term, self._quiesced_ms = self._heard_term, self.heard_ms
 
     def on_wake(self, quiesced_ms: int) -> None:
@@ -106,7 +108,7 @@ class LogTime:
 
 
 class Uptime:
-    """Tracks since when a leader has served without an outage. Clients cannot renew the leases of key spaces
+    """Tracks how long a leader has served without an outage. Clients cannot renew the leases of key spaces
     during an outage, so those leases get a grace period afterwards; see
     ``primitives/replicated/lease_grace.py``. All times are monotonic."""
 
@@ -115,17 +117,17 @@ class Uptime:
     def __init__(self) -> None:
         self.since_ms = 0
         self._progress_ms = 0
-        """When the leader last applied an entry, or had none to wait for."""
+        """The last time at which the leader applied an entry or had no entry left to apply."""
         self._applied = Index(0)
 
     def on_resumed(self, now_ms: int) -> None:
-        """Records that the leader has served without an outage only since ``now_ms``, because it was just
-        elected or its process continues after being suspended."""
+        """Restarts the leader's uptime at ``now_ms``. Call it when the leader has just been elected, or when
+        its process resumes after being suspended."""
         self.since_ms = self._progress_ms = now_ms
 
     def check(self, now_ms: int, applied: Index, written: Index, *, holds_requests: bool) -> None:
-        """Resets the leader's time without an outage to zero if it has made no progress for ``OUTAGE_MS``.
-        Call this in each round of the group.
+        """Restarts the leader's uptime if the leader has made no progress for ``OUTAGE_MS``. Call this in
+        each round of the group.
 
         The leader makes no progress while its applied index ``applied`` stands still below its last log index
         ``written``, or while it delays requests for a slot move (``holds_requests``).

@@ -1,4 +1,5 @@
-"""The flags that messages use when they suggest a command for a cluster that keeps its data in a database.
+"""The command-line flags that identify a cluster's database. Error messages include them when they suggest a
+command.
 
 Without the schema, such a command would serve or recover the cluster in the default schema. The URL stays a
 placeholder, since it may have a password.

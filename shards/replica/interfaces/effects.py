@@ -88,5 +88,5 @@ class Effects:
         self.wake_in_ms = wake_in_ms
         """The longest time until the next round."""
         self.goes_on = goes_on
-        """Whether the round continues with long work after these effects. The driver should then let the sync
-        begin first."""
+        """Whether the engine will continue with lengthy work right after these effects. If so, the driver
+        should first let the disk sync begin."""

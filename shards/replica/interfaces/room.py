@@ -1,4 +1,5 @@
-"""The one rule for whether a copy fits on a disk. ``shards/engine/copying/`` applies it to every copy."""
+"""Decides whether a copy of a replica or of slots fits on a disk. ``shards/engine/copying/`` applies this
+rule to every copy."""
 
 from __future__ import annotations
 
@@ -45,6 +46,6 @@ class Room(NamedTuple):
         return self.missing_bytes(max(size, assumed_size) + incoming * assumed_size)
 
     def can_finish_copy(self, size: int, remaining_bytes: int) -> bool:
-        """Whether a running copy of ``size`` bytes may continue, if ``remaining_bytes`` bytes have yet to
-        arrive."""
+        """Whether the disk has room for a running copy to continue. ``size`` is the copy's total size, and
+        ``remaining_bytes`` is the part that has yet to arrive."""
         return remaining_bytes + min(size + self.stored, self.reserve // _MARGIN_DIVISOR) <= self.spare

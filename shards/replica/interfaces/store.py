@@ -40,13 +40,13 @@ class StoredReplica(NamedTuple):
     """The number of the store's current copy of the group's rows. Each incoming snapshot fills a copy with a
     new number. This is unrelated to the epoch of a slot."""
     epoch_used: int = 0
-    """The highest number of a copy that an unfinished snapshot began to fill, if it is above ``epoch``. Rows
-    of that copy may remain in the store."""
+    """The highest copy number that an unfinished snapshot has used, if that number is above ``epoch``. The
+    store may still contain rows of that unfinished copy."""
 
 
 class StateView(Protocol):
-    """Read access to the stored rows of one group's state. Keys do not include the prefix by which the store
-    separates groups, and copies of a group's state."""
+    """Read access to the stored rows of one group's state. Keys do not include the store's internal prefix,
+    which identifies the group and the copy of its state."""
 
     def get(self, key: bytes) -> bytes | None:
         """The row's value, or None."""
@@ -77,8 +77,8 @@ class StateWrites(Protocol):
 
     def drop_rows(self, group: GroupId, epoch: int, first: bytes, last: bytes) -> None:
         """Removes the rows of a group's state from the key ``first`` to ``last``, both included, except those
-        set after this call. The cost does not depend on their number. ``epoch`` selects one of the store's
-        numbered copies of the group's state; each incoming snapshot fills a new copy."""
+        set after this call. The cost does not depend on the number of rows. ``epoch`` selects one of the
+        store's numbered copies of the group's state; each incoming snapshot fills a new copy."""
 
 
 class Batch(StateWrites, Protocol):
@@ -132,9 +132,8 @@ class LogTimes(Protocol):
     always the node's monotonic clock."""
 
     def tick(self, now_ms: int) -> None:
-        """Saves how long this node has run in total, unless that was done recently. After a restart, the
-        saved log times are advanced by the running time that had passed since they were saved. Call it
-        often."""
+        """Saves how long this node has run in total, unless that was done recently. Call it often. After a
+        restart, each saved log time is advanced by the time that the node kept running after saving it."""
 
     def log_time_ms(self, group: GroupId, last: tuple[Term, Index], now_ms: int) -> int:
         """Returns the group's saved log time, plus the time for which the node has run since saving it.
@@ -143,8 +142,9 @@ class LogTimes(Protocol):
 
     def note(self, group: GroupId, last: tuple[Term, Index], log_time_ms: int, now_ms: int) -> None:
         """Saves a group's log time for the node's next start. ``last`` is the (term, index) of the last log
-        entry that carries a time; the saved time is valid only while that stays the same. The write is
-        skipped if the last saved value, plus the node's running time since then, is nearly the same."""
+        entry that carries a time; the saved time is valid only while ``last`` stays the same. The write is
+        skipped if ``log_time_ms`` is close to the last saved value plus the node's running time since
+        then."""
 
 
 class StoredStates(Protocol):
@@ -176,8 +176,8 @@ class TimedGroups(StoredGroups, Protocol):
 
 
 class Store(TimedGroups, Protocol):
-    """The store of all replicas of a node. Its methods are synchronous; only the :class:`Syncer` may take
-    long."""
+    """The store of all replicas of a node. Its methods are synchronous and return quickly. Slow disk syncs
+    are left to the :class:`Syncer`."""
 
     @property
     def last_round(self) -> int:
@@ -211,9 +211,9 @@ class Syncer(Protocol):
     """Makes the batches that were written to the store durable, by syncing on a separate thread."""
 
     def request(self, round_number: int) -> None:
-        """Requests a sync of everything written up to ``round_number``, upon which
-        ``Engine.sync_done(round_number)`` is called. One sync runs at a time; requests during it share the
-        next."""
+        """Requests a sync of everything written up to ``round_number``. When the sync is complete,
+        ``Engine.sync_done(round_number)`` is called. Only one sync runs at a time. Requests that arrive
+        during a sync share the next sync."""
 
     def begin(self) -> None:
         """Blocks until the sync thread has started the requested sync. Returns at once if an earlier sync is

@@ -11,7 +11,7 @@ from quorate.router.wire.status import Database, ResourceUse
 from quorate.shards.replica.interfaces.room import Room
 
 NEVER_MS: Final = 1 << 62
-"""A time that is never reached. A component that has nothing to do gives it as the time of its next work."""
+"""A time that is never reached. An idle component returns it when asked when it next has work."""
 
 
 class RandomSource(Protocol):
@@ -116,17 +116,18 @@ class Process(Protocol):
         ended."""
 
     def wall_s(self) -> float:
-        """The seconds since 1970 by the host's clock. Only the expiry of tokens may depend on them."""
+        """Returns the Unix time in seconds by the host's clock. Use it only to decide whether a token has
+        expired."""
 
     def client(self, connection: int) -> str:
         """The name that a connection's client has given itself."""
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """Measures how much of their namespace's quotas some primitives use at this node. ``primitives`` has
-        each primitive's id and number of partitions, packed with the struct ``PRIMITIVE``.
+        """Measures the usage of the given primitives at this node, for their namespace's quotas.
+        ``primitives`` has each primitive's id and number of partitions, packed with the struct ``PRIMITIVE``.
 
         The result has the totals ``bytes``, ``waiting_calls`` and ``watches``. Stored bytes are counted in
-        the background, and ``renew`` asks to count again the partitions that may have changed. The key
+        the background, and ``renew`` requests a recount of the partitions that may have changed. The key
         ``partitions`` tells how many partitions are in groups that this node leads, ``uncounted`` how many of
         these were never counted, and ``due`` how many wait to be counted.
         """
@@ -174,8 +175,8 @@ class NoProcess:
         return ""
 
     def use_of(self, primitives: bytes, renew: bool) -> Mapping[str, int]:
-        """Ignores its arguments, and reports that no partition was measured. A real node would report how
-        much of their namespace's quotas the given primitives use."""
+        """Ignores its arguments, and reports that no partition was measured. A real node would report the
+        usage of the given primitives, for their namespace's quotas."""
         return UNCOUNTED
 
 

@@ -1,7 +1,7 @@
 """CRC-32C, the checksum of everything on disk.
 
-``zlib.crc32`` cannot replace it: it uses another polynomial. Without its compiled extension, google-crc32c
-computes the same checksum in Python, about a hundred times slower; a warning at import says so.
+``zlib.crc32`` cannot be used instead, because it has a different polynomial. Without its compiled extension,
+google-crc32c computes the same checksum in Python, about a hundred times slower; a warning at import says so.
 """
 
 from __future__ import annotations
@@ -33,5 +33,6 @@ def crc32c(data: bytes) -> int:
 
 
 def crc32c_extend(crc: int, data: bytes) -> int:
-    """Continues a checksum: ``crc`` is that of the data before ``data``."""
+    """Extends a running checksum. ``crc`` is the checksum of the bytes that precede ``data``. Returns the
+    checksum of those bytes followed by ``data``."""
     return int(google_crc32c.extend(crc, data))

@@ -1,9 +1,10 @@
-"""Holds reads back while their answers could not leave the node.
+"""Postpones a read while the connection for its answer is congested.
 
 A small read can have an answer of a megabyte, so a node can produce answers much faster than a connection
 takes them. A connection that overflows is closed, and a connection to a peer carries consensus and all other
 clients' answers too. So a read waits here, unanswered and small, until the connection for its answer is no
-longer congested. It then starts again like a new request, because its group may have another leader by then.
+longer congested. The read is then submitted again like a new request, because its group may have another
+leader by then.
 """
 
 from __future__ import annotations
@@ -73,9 +74,9 @@ class Congestion:
         return bool(self._deferred) and not self.congested.issuperset(self._deferred)
 
     def pop_resumable(self) -> list[DeferredRead]:
-        """Removes and returns the postponed reads whose connections are no longer congested, as (origin,
-        group, encoded query), for the caller to submit again. Returns at most ``RESUMED_PER_ROUND`` reads for
-        each connection."""
+        """Removes and returns the postponed reads whose connections are no longer congested. Each read is
+        given as (origin, group, encoded query), and the caller submits it again. Returns at most
+        ``RESUMED_PER_ROUND`` reads for each connection."""
         resumed: list[DeferredRead] = []
         for route in [deferred_way for deferred_way in self._deferred if deferred_way not in self.congested]:
             clients = self._deferred[route]

@@ -46,7 +46,7 @@ _URGENT = frozenset(
 
 
 class KeepaliveReply:
-    """The reply to one keepalive of a client, to which each group adds its result: the session's lease is
+    """The reply to one keepalive from a client. Each group adds one of three results: the session's lease is
     confirmed, the session is gone, or a slot move delays the confirmation."""
 
     __slots__ = ("confirmed", "gone", "moving")
@@ -55,8 +55,8 @@ class KeepaliveReply:
         self.confirmed: list[list[int]] = []
         self.gone: list[list[int]] = []
         self.moving: list[list[int]] = []
-        """The registrations that are confirmed only once the client has a newer shard map. Only clients whose
-        release can keep a session across slot moves get this list."""
+        """The session registrations that cannot be confirmed until the client has a newer shard map. This
+        list is sent only to clients that can keep a session across slot moves."""
 
     def frames(self, number: int) -> Iterator[bytes]:
         """Yields the reply to the keepalive ``number``, split into frames within the size limit."""
@@ -99,10 +99,11 @@ class Outbox:
         self._node = node
         self._answers_early = self._early_min = answers_early
         self.send: Callable[[Effects], object] | None = None
-        """Sends effects before the end of the round; None: everything waits until then."""
+        """A callback that sends effects before the end of the round. If it is None, all effects wait for the
+        end of the round."""
         self.over_quota: Callable[[int, str], object] | None = None
-        """A callback that gets the connection and the error text whenever a quota refuses a request of this
-        node's clients."""
+        """A callback that is called whenever a quota refuses a request from one of this node's clients. It
+        receives the connection number and the error text."""
         self.audited: Final[dict[Origin, Callable[[int], object]]] = {}
         """The requests of this node's clients that are being audited, each with a callback that gets the code
         of its answer."""
@@ -208,16 +209,16 @@ class Outbox:
         return reply
 
     def expect_answers(self, groups: int) -> None:
-        """Sets how many answers must accumulate before they are sent in the middle of a round. The threshold
-        grows with ``groups``, the number of groups that are about to answer, because small batches of answers
-        would make clients send small batches of requests in return."""
+        """Sets how many answers must accumulate before they are sent in the middle of a round. ``groups`` is
+        the number of groups that are about to answer. The threshold grows with ``groups``, because small
+        batches of answers would make clients send small batches of requests in return."""
         # In compiled code, max() is fast only with two arguments.
         parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)
         self._early_min = self._answers_early * max(1, parts)
 
     def answer_early(self) -> None:
-        """Sends the answers collected so far if they are many, so that their clients can proceed while the
-        round is still running."""
+        """Sends the answers collected so far, if their number has reached the threshold. Their clients can
+        then proceed while the round is still running."""
         if self._answer_count >= self._early_min and self.send is not None:
             self.counts.record_latencies()
             self.send(Effects(clients=self._take_answers()))

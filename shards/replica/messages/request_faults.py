@@ -15,8 +15,8 @@ from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 
 def contain_request_error(alarm: Callable[[str], object], description: str, error: Exception) -> str:
     """Keeps an unexpected error in one request from stopping the node. Logs ``error`` by calling ``alarm``,
-    with ``description`` as the request's description, and returns the error message for the client. Errors of
-    the store are raised again, because they must stop the node."""
+    and returns the error message for the client. ``description`` names the request in the log. Errors of the
+    store are raised again, because they must stop the node."""
     if isinstance(error, (StoreFailed, StoreDamaged)):
         raise error
     trace = "".join(format_exception(error))

@@ -48,8 +48,8 @@ class PeerFrameKind:
     """The reply to JOIN."""
     PIECE: Final = 9
     """A part of a section: ``lane u64 | is last u8 | bytes``. A lane is a stream of sections that keep their
-    order, and pieces of different lanes may alternate. Like MARK, it is sent only to peers whose greeting has
-    the feature ``PACING``."""
+    order, and pieces of different lanes may alternate. PIECE and MARK frames are sent only to peers that
+    announced the feature ``PACING`` in their handshake."""
     MARK: Final = 10
     """Asks the receiver to acknowledge all earlier frames with a RECEIPT, for flow control; see
     ``window.py``. It has no payload."""
@@ -72,12 +72,14 @@ class SectionKind:
     KEEPALIVE_REPLY: Final = 5
     HASH: Final = 6
     HEARTBEATS: Final = 7
-    """The heartbeats and heartbeat replies of all groups, so that idle groups cost one section together."""
+    """The heartbeats and heartbeat replies of all groups. Combining them means that all idle groups together
+    need only one section."""
     SNAPSHOT: Final = 9
     """A part of a snapshot; see :mod:`quorate.shards.engine.snapshots.wire`."""
     SNAPSHOT_REPLY: Final = 10
     READ_ASK: Final = 16
-    """A follower asks its leader for a read index, for its own reads."""
+    """A follower's request for the leader's commit index. The follower needs the index to serve reads
+    itself."""
     READ_REPLY: Final = 17
     """The reply to a READ_ASK: the commit index of a ReadIndex round that began after the request."""
     ADMIN: Final = 18
@@ -94,9 +96,9 @@ class SectionKind:
     """The trace contexts of the forwarded request that follows. It is sent only to nodes that support feature
     level 4."""
     WITHDRAWN: Final = 23
-    """Tells the receiver to drop a client connection's forwarded requests that it has not logged yet, because
-    the connection has closed or its rights have changed. It is sent only to nodes that support feature level
-    5."""
+    """Tells the receiver to drop the forwarded requests of one client connection, unless it has already
+    logged them. The reason is that the connection has closed or that its permissions have changed. It is sent
+    only to nodes that support feature level 5."""
     OBSTACLE: Final = 24
     """Gives a reason why the number of groups should not double now. It follows a REPORT in a cluster with
     ``groups = "auto"``."""
@@ -107,8 +109,8 @@ class SectionKind:
     """An obsolete report of free disk space, which release 1.0 sends after a REPORT. The receiver ignores it,
     because it contains no sizes."""
     SPACE_REQUEST: Final = 27
-    """Asks for disk space for a copy of a group's data. This section, GRANT and SPARE are encoded in
-    ``shards/engine/copying/wire.py``."""
+    """Asks the receiver to reserve disk space for a copy of a group's data. ``shards/engine/copying/wire.py``
+    encodes the sections SPACE_REQUEST, GRANT and SPARE."""
     GRANT: Final = 28
     """The answer to a SPACE_REQUEST."""
     SPARE: Final = 29
@@ -182,9 +184,9 @@ def lane_of(data: bytes) -> bytes:
     to another node that keep their order; sections of different lanes may overtake each other.
 
     There is a lane for each group's consensus messages, for each client connection's forwarded requests, for
-    the answers to each connection, and for each other kind of section. A request shares its lane with its
-    trace contexts, which must precede it, and with the notice that its connection has closed, which must
-    follow it.
+    the answers to each connection, and for each other kind of section. A request's trace contexts use the
+    request's lane, because they must arrive before the request. The notice that a connection has closed uses
+    that lane too, because it must arrive after the request.
     """
     kind = data[0]
     if kind == SectionKind.RAFT:
@@ -197,8 +199,8 @@ def lane_of(data: bytes) -> bytes:
 
 
 def is_submission(data: bytes) -> bool:
-    """Whether an encoded section with a consensus message carries a NOPaxos leader's proposal to the
-    sequencer, which numbers proposals and sends them to all replicas."""
+    """Whether the encoded consensus message ``data`` is a NOPaxos leader's proposal to the sequencer. The
+    sequencer numbers proposals and sends them to all replicas."""
     return data[SECTION_HEADER_BYTES + _KIND_OFFSET] == MessageKind.SUBMIT
 
 
@@ -430,8 +432,9 @@ def decode_traces_section(payload: bytes) -> tuple[int, int, bytes]:
 
 
 def encode_withdrawn_section(connection: int) -> bytes:
-    """Encodes the WITHDRAWN section, which tells a peer to drop a client connection's forwarded requests that
-    it has not logged yet. ``connection`` is the number with which the requests were forwarded."""
+    """Encodes a WITHDRAWN section. It tells a peer to drop the forwarded requests of one client connection,
+    unless the peer has already logged them. ``connection`` is the number with which the requests were
+    forwarded."""
     return encode_section(SectionKind.WITHDRAWN, _WITHDRAWN.pack(connection))
 
 
@@ -461,8 +464,9 @@ def decode_read_ask(payload: bytes) -> tuple[GroupId, int]:
 
 
 def encode_read_reply(group: GroupId, number: int, index: Index) -> bytes:
-    """Encodes the READ_REPLY section, the leader's answer to a follower's request ``number`` for the commit
-    index: at the time of the request, no entry after ``index`` was committed."""
+    """Encodes a READ_REPLY section, the leader's answer to a follower's request for the commit index.
+    ``number`` identifies the request. The reply guarantees that no entry after ``index`` was committed at the
+    time of the request."""
     return encode_section(SectionKind.READ_REPLY, _READ_REPLY.pack(group, number, index))
 
 

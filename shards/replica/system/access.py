@@ -1,7 +1,9 @@
-"""Access control: users with their roles and tokens, as group 0 keeps them, and how rights are decided.
+"""Access control: the users, roles and tokens that group 0 stores, and the rules that determine a user's
+rights.
 
-A right includes the lower ones. A role grants it for primitives by namespace, type and name. A grant that is
-restricted by none of these is a grant *for everything*. Operating the cluster needs such a grant.
+Each right includes the lower rights. A role grants a right on primitives that it selects by namespace, type
+and name. A grant without any such restriction is a grant *for everything*. Operating the cluster needs such a
+grant.
 """
 
 from __future__ import annotations
@@ -20,13 +22,13 @@ class Right:
 
     NONE: Final = 0
     READ: Final = 1
-    """Permits queries, watches and listings. If granted for everything, it also permits reading the cluster's
-    state."""
+    """Permits queries, watches and listings. If it is granted on all namespaces, types and names, it also
+    permits reading the cluster's state."""
     WRITE: Final = 2
     """Permits all commands, and everything that READ permits."""
     ADMIN: Final = 3
-    """Permits deleting primitives, and everything that WRITE permits. If granted for everything, it also
-    permits operating the cluster."""
+    """Permits deleting primitives, and everything that WRITE permits. If it is granted on all namespaces,
+    types and names, it also permits operating the cluster."""
 
 
 RIGHT_NAMES: Final = {Right.READ: "read", Right.WRITE: "write", Right.ADMIN: "admin"}
@@ -96,8 +98,8 @@ class Token(NamedTuple):
 
 TOKEN_EXPIRY_PREFIX: Final = "token-expires-"
 """The cluster setting ``token-expires-<token id>`` holds the time at which the token expires, in seconds
-since 1970. Each node refuses the token from then on by its own clock, which may be wrong. So an expired token
-stays stored until an administrator revokes it."""
+since 1970. Each node decides by its own clock whether that time has come. A clock may be wrong, so an expired
+token stays stored until an administrator revokes it."""
 
 
 def read_token_expiries(settings: Mapping[str, Any]) -> dict[str, int]:
@@ -122,7 +124,7 @@ class Access(NamedTuple):
     tokens: Mapping[str, Token]
     """All tokens, by their ids."""
     expires: Mapping[str, int] = MappingProxyType({})
-    """When tokens expire, by their ids, in seconds since 1970. Tokens that are not listed are valid until
+    """Maps a token's id to its expiry time, in seconds since 1970. Tokens that are not listed are valid until
     they are revoked."""
 
     def has_expired(self, token: str, now_s: float) -> bool:

@@ -1,8 +1,9 @@
 """Determines which nodes are drained. A drained node keeps its replicas and votes, but leads a group only if
 no other node can.
 
-An administrator may drain any number of hosts. The balancer drains at most one host, if that host is slow.
-Both settings name nodes by id, so a node that replaces a drained one under the same name is not drained.
+An administrator may drain any number of hosts. The balancer may also drain a slow host, but only one at a
+time. Both kinds of drain are stored by node id. So if a new node replaces a drained node under the same name,
+the new node is not drained.
 """
 
 from __future__ import annotations
@@ -19,8 +20,8 @@ SLOW: Final = "slow"
 
 
 class SlowMark(NamedTuple):
-    """Records which host the balancer has drained for being slow: the host's nodes lead a group only if no
-    other node can. It is stored in the cluster setting ``slow``."""
+    """Records which host the balancer has drained for being slow. The nodes on a drained host lead a group
+    only if no other node can. The record is stored in the cluster setting ``slow``."""
 
     node: int = 0
     """A node on the host that is drained for being slow; 0 if no host is."""
@@ -29,8 +30,8 @@ class SlowMark(NamedTuple):
 
 
 def read_slow_mark(state: ClusterState) -> SlowMark:
-    """Reads from the cluster's settings which host the balancer has drained, that is, relieved of its
-    leaderships, for being slow. The result's ``node`` is a node on that host, or 0 if there is no such
+    """Reads from the cluster's settings which host the balancer has drained for being slow. A drained host
+    has given up its leaderships. The result's ``node`` is a node on that host, or 0 if there is no such
     host."""
     node, times = state.settings.get(Setting.SLOW, (0, 0))
     return SlowMark(node, times)

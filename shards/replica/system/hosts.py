@@ -1,8 +1,8 @@
 """Determines which nodes share a host. ``serve --processes`` names a host's nodes ``n1``, ``n1+2``, ``n1+3``
 and so on.
 
-The node names that users choose cannot contain ``+``. So a node's name identifies its host from the node's
-admission on, and that host never changes.
+The node names that users choose cannot contain ``+``. So the part of a node's name before the ``+`` always
+identifies the node's host.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Final
 from quorate.shards.replica.system.state import ClusterState, Member
 
 NAME_TAKEN: Final = "was lost, and a new node has taken its name"
-"""The end of the message with which the cluster refuses a replaced node. Never change this text: data
-directories store the message, and all releases send it."""
+"""The last part of the message with which the cluster refuses a node that has been replaced. Never change
+this text: data directories store the message, and all releases send it."""
 ZONE: Final = "zone"
 """The node label that names a node's zone. The replicas of a group are spread over different zones."""
 KUBERNETES_HOST: Final = "kubernetes-host"
@@ -33,7 +33,7 @@ def process_name(host: str, number: int) -> str:
 
 
 def suffix_of(name: str) -> str:
-    """Returns the end of a node's name that distinguishes it from other nodes on its host: ``+2`` for
+    """Returns the suffix that distinguishes a node from the other nodes on its host. It is ``+2`` for
     ``n1+2``, and an empty string for the host's first node, ``n1``. The suffix also names the node's
     directory."""
     return name.removeprefix(host_of_node(name))
@@ -48,8 +48,8 @@ def members_by_host(state: ClusterState) -> dict[str, list[Member]]:
 
 
 def member_and_siblings(state: ClusterState, member: Member) -> list[Member]:
-    """Returns a list that begins with ``member``. If that is the first of several nodes on one host, such as
-    ``n1``, the host's other nodes follow: ``n1+2``, ``n1+3`` and so on."""
+    """Returns a list that begins with ``member``. If ``member`` is the first of several nodes on one host,
+    such as ``n1``, the host's other nodes follow: ``n1+2``, ``n1+3`` and so on."""
     name = state.shard_map.nodes[member.node].name
     others = members_by_host(state).get(name, [])
     return [member, *[other for other in others if other.node != member.node]]

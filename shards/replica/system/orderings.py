@@ -36,8 +36,8 @@ def open_replica(
     unsynced: bool = False,
 ) -> Ordering:
     """Creates a replica's consensus instance from its stored state. ``ordering`` names the protocol: ``raft``
-    or ``nopaxos``. ``unsynced`` means that the stored state may not be durable yet, as after a snapshot, so
-    that the replica sends nothing before the next sync."""
+    or ``nopaxos``. ``unsynced`` means that the stored state may not be durable yet, as after a snapshot. The
+    replica then sends nothing before the next sync."""
     protocol: Callable[..., Ordering] = Replica
     if ordering != RAFT:
         # Imported late, so that clusters with Raft never load NOPaxos.

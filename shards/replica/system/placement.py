@@ -36,13 +36,13 @@ class InitialCluster(NamedTuple):
     replicas: int
     """Replicas of each data group. Group 0 has one on every initial member."""
     together: bool = False
-    """Whether one node should lead all groups, instead of an even share for each."""
+    """Whether one node should lead all groups. Otherwise each node leads an equal share of the groups."""
     level: int = LEVEL_MIN
     """The highest feature level that all nodes support, or ``LEVEL_UNKNOWN``."""
     ordering: str = RAFT
     grows: bool = False
-    """Whether the number of groups doubles as nodes join. If so, the cluster starts with the number of groups
-    that its first leader has in ``groups``."""
+    """Whether the number of groups doubles as nodes join. If so, the initial members may differ in
+    ``groups``, and the cluster starts with the value of its first leader."""
 
 
 class MissingReplica(NamedTuple):
@@ -160,9 +160,9 @@ class Placement:
         return state is None or replica >= state.next_replica
 
     def find_missing_replicas(self, local_groups: Container[GroupId]) -> list[MissingReplica]:
-        """Returns the replicas that this node must create: the latest change of the cluster's state assigns
-        them to this node, and their groups are not among ``local_groups``, which have a replica here
-        already."""
+        """Returns the replicas that this node must create. Such a replica is assigned to this node by the
+        latest change of the cluster's state, and its group is not in ``local_groups``. ``local_groups`` are
+        the groups that already have a replica here."""
         state = self._cluster.state
         missing: list[MissingReplica] = []
         if state is None:
@@ -179,8 +179,9 @@ class Placement:
         return missing
 
     def _initial_slots_of(self, state: ClusterState, group: GroupId) -> list[int]:
-        """Returns the slots that the group owned at the cluster's bootstrap; none if it was created later. A
-        new replica starts with these slots, and learns of later slot moves from the group's log."""
+        """Returns the slots that the group owned at the cluster's bootstrap. The list is empty if the group
+        was created later. A new replica starts with these slots, and learns of later slot moves from the
+        group's log."""
         if not 0 < group <= state.initial_groups:
             return []
         if not self._slots:

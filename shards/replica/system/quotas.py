@@ -1,7 +1,7 @@
 """Quotas of namespaces, as settings in group 0.
 
-Nodes of an older release, even at the same feature level, know only the settings ``quota-`` and
-``over-quota-``, for keys. They ignore the others.
+Nodes of an older release, even at the same feature level, know only the quota of keys, which uses the
+settings ``quota-`` and ``over-quota-``. They ignore the other settings.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ namespace that has reached a quota. The ids are split up to limit the size of ea
 _RESERVE_PREFIX: Final = "reserve-"
 """The setting ``reserve-<namespace>`` exists while the namespace has reached a quota of keys or bytes.
 Clients that connect with ``quota_reserve``, such as consumers of queues, may exceed such a quota. For each
-kind, the setting holds the usage at which these clients are refused too, or 0 until the usage has been
-measured a second time."""
+kind of quota, the setting holds the usage at which these clients are refused too. That value is 0 until the
+usage has been measured a second time."""
 _QUOTA_PREFIXES: Final = (
     _KEY_QUOTA_PREFIX,
     _OVER_QUOTA_PREFIX,
@@ -47,8 +47,8 @@ _ID_BYTES: Final = 10
 
 
 class QuotaKind:
-    """The resources that a quota can limit. The names are in records of group 0, and are options of ``quorate
-    quota set``."""
+    """The resources that a quota can limit. The names are stored in group 0, and are also the options of
+    ``quorate quota set``."""
 
     KEYS: Final = "keys"
     BYTES: Final = "bytes"
@@ -61,8 +61,9 @@ STORAGE_KINDS: Final = (QuotaKind.KEYS, QuotaKind.BYTES)
 """The kinds of quota that, once reached, block calls that may store data."""
 AGE: Final = "age_s"
 STALE: Final = "stale"
-"""``AGE`` and ``STALE`` are extra keys in a namespace's usage, next to the quota kinds. ``AGE`` maps to the
-age of the oldest measurement in the usage, and ``STALE`` to 1 if that measurement is too old."""
+"""``AGE`` and ``STALE`` are extra keys in the dict of a namespace's usage, next to the quota kinds. The value
+for ``AGE`` is the age of the oldest measurement in the dict. The value for ``STALE`` is 1 if that measurement
+is too old."""
 FREE_SPACE_ADVICE: Final = "remove something (key spaces keep what was removed until `compact`)"
 REMEDIES: Final[Mapping[str, str]] = {
     QuotaKind.KEYS: "remove some",
@@ -89,8 +90,8 @@ class QuotaErrors(NamedTuple):
 
 
 class Refusals(NamedTuple):
-    """The errors that nodes currently give because namespaces have reached their quotas, indexed both by
-    primitive and by namespace."""
+    """The errors that nodes currently return because namespaces have reached their quotas. They can be looked
+    up by primitive or by namespace."""
 
     primitives: Mapping[PrimitiveId, QuotaErrors]
     """The refusals for each primitive whose namespace has reached a quota."""
@@ -104,14 +105,15 @@ def count_stale(usage: Mapping[str, Mapping[str, int]]) -> int:
 
 
 def select_quota_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns those of the cluster's ``settings`` that define namespaces' quotas, or record that quotas are
-    reached."""
+    """Returns the subset of the cluster's ``settings`` that concerns quotas. These settings define
+    namespaces' quotas, or record that a quota is reached."""
     return {name: value for name, value in settings.items() if name.startswith(_QUOTA_PREFIXES)}
 
 
 def quota_records(settings: Mapping[str, Any], namespace: str, limits: Mapping[str, int]) -> list[bytes]:
-    """Encodes the records for group 0 that replace all quotas of a namespace with ``limits``, which maps a
-    resource, such as ``keys`` or ``bytes``, to its limit. ``settings`` are the cluster's current settings."""
+    """Encodes the records for group 0 that replace all quotas of a namespace with ``limits``. ``limits`` maps
+    a resource, such as ``keys`` or ``bytes``, to its limit. ``settings`` are the cluster's current
+    settings."""
     other_limits = {kind: limit for kind, limit in limits.items() if kind != QuotaKind.KEYS}
     records = [setting_record(_KEY_QUOTA_PREFIX + namespace, limits.get(QuotaKind.KEYS))]
     if other_limits or _LIMITS_PREFIX + namespace in settings:
@@ -163,10 +165,10 @@ def reached_quota_records(
 
 
 def reserve_records(settings: Mapping[str, Any], namespace: str, usage: Mapping[str, int]) -> list[bytes]:
-    """Encodes the record for group 0 that updates a namespace's reserve; the list is empty if nothing
-    changes. The reserve is the amount by which clients that connect with ``quota_reserve``, such as consumers
-    of queues, may exceed a quota. ``usage`` maps each resource whose quota is reached, such as ``bytes``, to
-    its usage.
+    """Returns a list with the record for group 0 that updates a namespace's reserve, or an empty list if
+    nothing changes. The reserve is the amount by which clients that connect with ``quota_reserve``, such as
+    consumers of queues, may exceed a quota. ``usage`` maps each resource whose quota is reached, such as
+    ``bytes``, to its usage.
 
     Usage is measured periodically. The reserve is half of the usage at the second measurement that finds the
     quota reached. The first measurement would be too low, because other clients keep writing until it is
@@ -218,8 +220,8 @@ def _namespace_of_ids(name: str) -> str | None:
 
 
 def list_ids(settings: Mapping[str, Any], namespace: str) -> Iterator[PrimitiveId]:
-    """Yields the ids of a namespace's primitives, which the cluster's settings list while the namespace has
-    reached a quota. An id may be yielded twice."""
+    """Yields the ids of a namespace's primitives from the cluster's settings. The settings list these ids
+    only while the namespace has reached a quota. An id may be yielded twice."""
     yield from map(PrimitiveId.from_bytes, settings.get(_OVER_QUOTA_PREFIX + namespace, ()))
     for name, value in settings.items():
         if _namespace_of_ids(name) == namespace:
@@ -267,9 +269,10 @@ def quota_flag(kind: str) -> str:
 def find_quota_error(
     namespace: str, limits: Mapping[str, int], usage: Mapping[str, int], kinds: Collection[str]
 ) -> Refused | None:
-    """Returns the error for the first of the resources ``kinds``, such as ``keys`` or ``bytes``, whose quota
-    the namespace has reached; None if there is none. ``limits`` has the quota of each resource, and ``usage``
-    the recorded usage of the resources whose quotas were reached."""
+    """Returns the error for the first resource in ``kinds`` whose quota the namespace has reached. Returns
+    None if the namespace has reached none of these quotas. A resource is, for example, ``keys`` or ``bytes``.
+    ``limits`` has the quota of each resource. ``usage`` has the recorded usage of each resource whose quota
+    was reached."""
     for kind in kinds:
         limit, amount = limits.get(kind), usage.get(kind)
         # A recorded usage below the limit means that the quota has been raised.

@@ -20,8 +20,8 @@ HEARTBEATS_MIN: Final = 4
 
 
 class Timing(NamedTuple):
-    """The cluster's election timeout and heartbeat interval. A follower stands for election after one to two
-    times ``election_ms`` without a heartbeat."""
+    """The cluster's election timeout and heartbeat interval. A follower starts an election if it gets no
+    heartbeat for a random time between ``election_ms`` and twice that value."""
 
     election_ms: int = ELECTION_MS
     heartbeat_ms: int = 100

@@ -18,7 +18,7 @@ from quorate.shards.replica.interfaces.requests import Origin, ProposedEntry
 WINDOW_US: Final = 10_000_000
 """The length of a counting window. Reports cover the current window and the previous one."""
 ROUNDS_PER_SAMPLE: Final = 8
-"""One call is sampled once in this many rounds of the engine's loop."""
+"""The node samples one call every this many rounds of the engine's loop."""
 COMBINATIONS_MAX: Final = 10_000
 """The maximum number of combinations of primitive, key and client that one window counts. Further
 combinations are ignored."""
@@ -52,14 +52,14 @@ class CallSampler:
         self._random_state = 1
 
     def random_below(self, limit: int) -> int:
-        """Returns a pseudo-random number with ``0 <= n < below``. The sequence is the same in each run."""
+        """Returns a pseudo-random number with ``0 <= n < limit``. The sequence is the same in each run."""
         self._random_state = (self._random_state * 1103515245 + 12345) & 0x7FFFFFFF
         return (self._random_state >> 8) % limit
 
     def add_entry(self, now_us: int, group: GroupId, entry: ProposedEntry, candidate_count: int) -> None:
         """Counts one random call from the applied log entry ``entry``, for the statistics of the busiest
-        primitives, keys and clients. The entry was itself drawn from ``candidate_count`` candidates, so the
-        call is weighted by that number times the entry's number of calls."""
+        primitives, keys and clients. The entry itself was drawn from ``candidate_count`` candidates. So the
+        call's weight is ``candidate_count`` times the number of calls in the entry."""
         records = entry.records
         record = records[self.random_below(len(records))]
         if isinstance(record, Command):

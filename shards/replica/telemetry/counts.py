@@ -51,7 +51,7 @@ BOUNDS_US: Final[Sequence[int]] = (
 )
 """Upper bounds of the buckets for durations."""
 FIRST_REFUSAL_CODE: Final = Code.SESSION_LOST
-"""The lowest answer code that counts as a refused request. All higher codes do too."""
+"""The lowest answer code that counts as a refusal. All higher codes also count as refusals."""
 
 
 class DurationHistogram:
@@ -73,8 +73,8 @@ class CallCounts:
         self.ok = 0
         """The number of single calls that were answered with OK."""
         self.other_outcomes: Final = [0] * CODE_COUNT
-        """The number of calls that ``ok`` does not count, indexed by the answer's code. Successful commands
-        of batches are counted here too."""
+        """The number of calls per answer code, except the calls that are counted in ``ok``. Successful
+        commands within batches are counted here, not in ``ok``."""
         self.durations: Final = DurationHistogram()
 
     @property
@@ -87,8 +87,8 @@ class CallCounts:
 
 
 class _QueryRun:
-    """A run of queries to one group and one type of primitive that arrived at the same time and were answered
-    together. Their latency is recorded once for the whole run."""
+    """A series of queries that arrived at the same time and were answered together. All of them go to one
+    group and one type of primitive. Their latency is recorded once for the whole series."""
 
     __slots__ = ("arrived_us", "calls", "counts", "group", "origin", "query", "type")
 
@@ -106,8 +106,8 @@ class _QueryRun:
 
 
 class Counts:
-    """The counters behind a node's metrics since its start: calls by primitive type and outcome, their
-    latencies, applied entries and elections."""
+    """The counters from which a node's metrics are computed. They count calls by primitive type and outcome,
+    call latencies, applied entries and elections since the node started."""
 
     __slots__ = (
         "_above_us",
@@ -165,8 +165,8 @@ class Counts:
         """The number of elections that this node's replicas have won."""
         self.leaderships_lost = 0
         self.newly_led_groups: Final[set[GroupId]] = set()
-        """The groups in which this node has won an election since the dashboards' event history last recorded
-        them."""
+        """The groups in which this node has recently won an election. The set is cleared when the elections
+        are added to the dashboards' event history."""
 
     def summary(self) -> CallTotals:
         """Returns the totals of calls, slow calls, refusals and won elections, for the node's status."""
@@ -181,9 +181,9 @@ class Counts:
     def count_applied_entry(
         self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]
     ) -> None:
-        """Adds the commands of an entry that this node proposed and has just applied to the metrics, by
-        primitive type and result code. ``answers`` has the encoded answer to each record, or None if its
-        reply is deferred."""
+        """Counts the commands of an entry in the metrics, by primitive type and result code. This node
+        proposed the entry and has just applied it. ``answers`` has the encoded answer to each record, or None
+        if the record's reply is deferred."""
         last_type, total, counts = -1, 0, None
         for position, record in enumerate(entry.records):
             if isinstance(record, (Command, CommandBatch)):
@@ -234,8 +234,9 @@ class Counts:
             counts.other_outcomes[answer[0]] += 1
 
     def record_latencies(self) -> None:
-        """Records the latency of all commands applied and queries answered since this method was last called,
-        and notes the slow and the traced calls among them. Call it when the answers are sent."""
+        """Records the latency of every command that was applied, and every query that was answered, since
+        this method was last called. Also reports slow calls and traced calls. Call it when the answers are
+        sent."""
         applied_entries, query_runs = self._applied_entries, self._query_runs
         if applied_entries:
             self._applied_entries = []
@@ -337,9 +338,9 @@ class Counts:
 
 
 def count_outcomes(outcomes: list[int], answer: bytes | None) -> int:
-    """Increments ``outcomes[code]`` for the result code of an encoded answer, or for each command's code if
-    it answers a batch. Returns the number of commands counted. An ``answer`` of None means that the reply is
-    deferred, and counts under ``Code.PENDING``."""
+    """Increments ``outcomes[code]`` for the result code of an encoded answer. For the answer to a batch, it
+    does so once for each command. Returns the number of commands counted. An ``answer`` of None means that
+    the reply is deferred, and counts under ``Code.PENDING``."""
     code = Code.PENDING if answer is None else answer[0]
     if answer is None or (code != Code.BATCH and code != Code.BATCH_OK):
         outcomes[code] += 1

@@ -65,7 +65,8 @@ class RecentEvents:
         self._counts: Final = counts
         self._events: Final[deque[RecentEvent]] = deque(maxlen=EVENTS_KEPT)
         self._slow: Final[deque[RecentEvent]] = deque(maxlen=SLOW_KEPT)
-        """The recent slow calls. They are kept apart from the events, because a slow disk causes many."""
+        """The recent slow calls. They have their own queue, because a slow disk causes so many that they
+        would push out the other events."""
         self._seconds: Final[deque[LoadSample]] = deque(maxlen=SECONDS_KEPT)
         self._last_number = 0
         self._interval_start_ms = now_ms
@@ -89,9 +90,9 @@ class RecentEvents:
             self._slow.append(RecentEvent(self._last_number, now_ms, "slow", line))
 
     def tick(self, now_ms: int, *, is_disk_full: bool = False, lacks_room: bool = False) -> None:
-        """Records the load once a second, and adds events for won elections and for a disk that becomes full
-        or has space again. Call it several times a second. ``is_disk_full`` says that the node accepts no new
-        data, and ``lacks_room`` that a copy to it is waiting for disk space."""
+        """Records the load once a second. Also adds an event when the node has won elections, or when the
+        disk becomes full or has space again. Call it several times a second. ``is_disk_full`` says that the
+        node accepts no new data. ``lacks_room`` says that a copy to this node is waiting for disk space."""
         if lacks_room and not self._lacks_room:
             self.add(now_ms, "copy waits")
         self._lacks_room = lacks_room
@@ -166,8 +167,8 @@ class RecentEvents:
             self.add(now_ms, "paused" if paused else "resumed")
 
     def _record_setting_changes(self, now_ms: int, old_state: ClusterState, state: ClusterState) -> None:
-        """Adds events for drains, for nodes that stay down, and for the start and end of a doubling of the
-        number of groups."""
+        """Adds events for changes in the cluster's settings: a node is drained or restored, a node is marked
+        absent or returns, or a doubling of the number of groups begins or ends."""
         old, new = old_state.settings, state.settings
         if old is new:
             return

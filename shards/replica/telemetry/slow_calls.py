@@ -91,9 +91,9 @@ class SlowCalls:
         now_us: int,
         trace: str = "",
     ) -> None:
-        """Adds one line for the node's log about ``calls`` slow queries, of which ``first_query`` is the
-        first. They arrived at ``arrived_us``, waited until ``began_us``, and were answered by ``now_us``.
-        ``trace`` is the distributed trace id, if there is one."""
+        """Adds one log line about a series of slow queries. ``calls`` is their number, and ``first_query`` is
+        the first of them. They arrived at ``arrived_us``, waited until ``began_us``, and were answered by
+        ``now_us``. ``trace`` is the distributed trace id, or empty if they are not traced."""
         began_us = max(began_us, arrived_us)
         self._add_line(
             calls,

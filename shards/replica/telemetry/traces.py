@@ -21,15 +21,16 @@ PENDING_REQUESTS_MAX: Final = 4096
 """The maximum number of requests whose trace contexts are kept until they are served. Beyond this number the
 oldest is dropped; that request was most likely refused."""
 CONTEXTS_MAX: Final = 64
-"""The maximum number of trace contexts that are kept for one request. A batch has one for each of its traced
-calls."""
+"""The maximum number of trace contexts that are kept for one request. A batch has one context for each of its
+traced calls."""
 _TRACE_ID_BYTES: Final = 16
 _NO_CONTEXTS: Final[tuple[bytes, ...]] = ()
 
 
 class Traces:
-    """A node's part in distributed tracing. It keeps the trace contexts that clients send until their
-    requests are served, and then the requests' timings until they are exported as spans."""
+    """Holds a node's data for distributed tracing. It stores the trace context that a client sends with a
+    request until the request is served. It then stores the request's timings until they are exported as
+    spans."""
 
     __slots__ = ("_finished_calls", "_waiting", "exports_spans")
 

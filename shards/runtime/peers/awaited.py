@@ -16,8 +16,8 @@ from quorate.shards.runtime.process.config import Address
 
 
 def peers_found_by_dns(name: str, cluster: Mapping[str, Sequence[Address]]) -> set[str]:
-    """Returns the peers that the node ``name`` reaches by a DNS name rather than an IP address, except the
-    peers on its own host."""
+    """Returns the peers that the node ``name`` reaches by a DNS name rather than an IP address. Peers on the
+    node's own host are left out."""
     hosts = {peer: addresses[0][0] for peer, addresses in cluster.items()}
     return {peer for peer, host in hosts.items() if host != hosts.get(name) and _is_dns_name(host)}
 
@@ -39,13 +39,14 @@ class AwaitedPeers:
         self._all_peers_alive = False
 
     def on_connected(self, name: str, *, misses_peer: bool) -> None:
-        """Records that the peer ``name`` has connected. ``misses_peer`` says that this peer lacks a
+        """Records that the peer ``name`` has connected. ``misses_peer`` is True if that peer has no
         connection to some third node."""
         self._never_connected.discard(name)
         self._all_peers_alive = self._all_peers_alive or not misses_peer
 
     def give_up(self) -> None:
-        """Ends the wait, because cached addresses have expired by now."""
+        """Stops waiting for peers. Call it once enough time has passed for outdated DNS cache entries to
+        expire."""
         self._never_connected.clear()
 
     @property

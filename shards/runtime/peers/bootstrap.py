@@ -5,14 +5,14 @@ all listed nodes records them durably as the *founding set*, and announces it. T
 nodes have announced the same set, or when a node learns from another one that it has formed.
 
 So a store can be part of one cluster at most: it announces only one set, and a set forms a cluster only if
-all of its stores announce it.
+all stores in the set announce it.
 
 A store that is not in the set never takes part. This excludes a node whose directory was emptied: if its new
 store voted under the old name, it could undo votes and writes that the old store had acknowledged. Nodes that
 were started with different ``--cluster``, ``--groups``, ``--replicas``, ``--leaders`` or ``--ordering`` do
 not form a cluster either.
 
-The protocol and the directory's files call the bootstrap *founding*, and so do the classes here.
+The protocol and the directory's files call the bootstrap *founding*, and so do some names here.
 The rules are a state machine without I/O; :class:`FoundingRecord` keeps what must be durable.
 """
 
@@ -230,13 +230,15 @@ def _member_names(founding_set: FoundingSet) -> tuple[str, ...]:
 
 
 def _has_store_of(member: BootstrapStatement, other: BootstrapStatement) -> bool:
-    """Whether ``member`` has recorded ``other``, with the same store id, among the initial members."""
+    """Whether the name and store id of ``other`` are in the list of initial members that ``member`` has
+    recorded."""
     return (other.name, other.store_id) in member.founding_set
 
 
 def _explain_exclusion(other: BootstrapStatement, member: BootstrapStatement) -> str:
-    """Returns why the node ``other``, which has not finished the bootstrap, does not belong to the cluster
-    that ``member`` has formed. Returns an empty string if it does belong."""
+    """Returns the reason why the node ``other`` does not belong to the cluster of ``member``. ``member`` has
+    finished the bootstrap, and ``other`` has not. Returns an empty string if ``other`` does belong to the
+    cluster."""
     names = _member_names(member.founding_set)
     if other.name not in names:
         member_list = ", ".join(names)
@@ -302,8 +304,8 @@ def _reject_other_cluster(mine: BootstrapStatement, theirs: BootstrapStatement) 
 
 def _reject_conflicting_sets(mine: BootstrapStatement, theirs: BootstrapStatement) -> Compatibility:
     """Returns the result for two nodes that have recorded different store ids for the initial members: both
-    must stop. Neither list can form a cluster, because each needs the node that has announced the other
-    list."""
+    must stop. Neither node's list can form a cluster, because a list needs the agreement of all members, and
+    the other node has announced a different list."""
     first, second = sorted((mine.name, theirs.name))
     reason = (
         f"{first} and {second} recorded different founding sets, since a node's directory was replaced "
@@ -379,8 +381,8 @@ class Bootstrapper:
 
     def receive(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
         """Processes a connected peer's options and bootstrap state, and returns whether the two nodes can
-        work together. Blocks for a disk sync if this node now knows the store ids of all initial members, and
-        records them."""
+        work together. If this node now knows the store ids of all initial members, it records them, which
+        blocks for a disk sync."""
         result = self.compare(theirs, age_ms)
         if not result.is_compatible:
             return result
@@ -491,11 +493,12 @@ class JoinedMember:
         )
 
     def receive(self, theirs: BootstrapStatement, age_ms: int) -> Compatibility:
-        """Refuses a peer that does not know the cluster's id yet, as :meth:`check_compatibility` does."""
+        """Refuses a peer that does not know the cluster's id yet, as :meth:`compare` does."""
         return self.compare(theirs, age_ms)
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
-        """Returns 0, since a node that joined later meets initial members only after they know their ids."""
+        """Always returns 0. A node that joined later talks to an initial member only after that member knows
+        its own id."""
         return NodeId(0)
 
     def disconnected(self, name: str) -> None:

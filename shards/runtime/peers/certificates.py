@@ -42,8 +42,8 @@ class PeerCertificates:
         connected: Mapping[str, PeerLink],
         probe: Callable[[str], Awaitable[object]],
     ) -> None:
-        """``connected`` has the peers that are up, and the caller keeps it up to date. ``probe`` takes a
-        peer's name and dials that peer once, for a new TLS handshake."""
+        """``connected`` has the peers that are up, and the caller keeps it up to date. ``probe`` is a
+        function that takes a peer's name and dials that peer once, to get a new TLS handshake."""
         self._audit: Final = audit
         self._lapsed_beats_max: Final = lapsed_beats_max
         self._probe_s: Final = probe_s
@@ -129,8 +129,8 @@ class PeerCertificates:
         proof.is_probing = False
 
     def adopt_probe_certificate(self, probe: SocketLink, theirs: Hello) -> None:
-        """Applies the certificate that a peer showed on a probe connection to the established connection to
-        the same peer process."""
+        """Records the certificate that a peer presented on a probe connection. That certificate then also
+        counts for the established connection to the same peer process."""
         peer, session = self._connected.get(theirs.name), self._tls_sessions.get(probe)
         proof = None if peer is None else self._proofs.get(peer.link)
         if proof is not None and session is not None and proof.boot_id == theirs.boot_id:

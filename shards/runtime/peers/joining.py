@@ -1,6 +1,6 @@
 """How a new node joins a cluster: it asks members in turn until one of them gets group 0 to admit it.
 
-:func:`ask_to_join` is the new node's part, and ``Peers.admit`` that of the member. The exchange is
+:func:`ask_to_join` runs on the new node, and ``Peers.admit`` runs on the member. The exchange is
 idempotent: a store that the cluster knows gets the same ids again.
 """
 
@@ -65,10 +65,10 @@ async def ask_to_join(
     met: WelcomeCallback = lambda theirs, address: None,
 ) -> Admission | None:
     """Asks the ``members`` in turn to admit this node, and returns the admission. With ``insist``, it retries
-    until a member admits or refuses the node; otherwise it returns None if none does. Raises
-    :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if the cluster has removed
-    the node. ``met`` is called with the WELCOME of each member that answers, even if that member knows no
-    leader."""
+    until a member admits or refuses the node; without ``insist``, it returns None if no member does either.
+    Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if the cluster has
+    removed the node. ``met`` is called with the WELCOME of each member that answers, even if that member
+    knows no leader."""
     pauses = RetryDelays(RETRY_S, PAUSE_S_MAX)
     logged_reasons: set[str] = set()
     while True:

@@ -1,4 +1,4 @@
-"""One connection to a peer, once it is up, and the frames that arrive on a connection."""
+"""An established connection to a peer, and a reader for the frames that arrive on a connection."""
 
 from __future__ import annotations
 
@@ -83,9 +83,9 @@ class PeerLink:
         *,
         is_paced: bool = False,
     ) -> None:
-        """``on_congestion`` is called with the peer's name and True when too many answers are queued for the
-        peer, and with False when the queue has drained. ``is_paced`` says whether the peer supports flow
-        control, the feature ``PACING``."""
+        """``on_congestion`` is called with the peer's name and a flag. The flag is True when too many answers
+        are queued for the peer, and False when the queue has drained. ``is_paced`` says whether the peer
+        supports flow control (the feature ``PACING``)."""
         self._on_congestion: Final = on_congestion
         self._is_congested = False
         self.name: Final = name

@@ -1,4 +1,4 @@
-"""The interface through which the connections to peers reach their node."""
+"""The interface through which the peer multiplexer calls back into its node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from quorate.shards.runtime.peers.membership import Admission, JoinRequest
 class ConnectionOwner(Protocol):
     """The node, as the multiplexer sees it; see :class:`quorate.shards.runtime.peers.peers.Peers`.
 
-    :class:`PeerRefused` ends the connection. :class:`StartError` and :class:`NodeFailed` stop the node.
+    If a method raises :class:`PeerRefused`, the connection ends. If it raises :class:`StartError` or
+    :class:`NodeFailed`, the node stops.
     """
 
     @property

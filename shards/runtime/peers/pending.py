@@ -1,4 +1,5 @@
-"""Limits the incoming connections that are in their handshake, since any program can open them."""
+"""Limits the number of incoming connections that are still in their handshake, since any program can open
+such connections."""
 
 from __future__ import annotations
 
@@ -32,8 +33,8 @@ class PendingHandshakes:
     @contextmanager
     def track(self, host: str) -> Iterator[None]:
         """Counts a connection from ``host`` while it is in its handshake. Raises :class:`Displaced` if the
-        connection is evicted for a newer one. At the limit, the host with the most handshakes loses its
-        oldest, so that one host cannot lock out the others."""
+        connection is evicted for a newer one. At the limit, the oldest handshake of the host with the most
+        handshakes is evicted, so that one host cannot lock out the others."""
         if len(self._handshakes) >= HANDSHAKES_MAX:
             self._warn(f"more than {HANDSHAKES_MAX} connections are in their handshake")
             ((busiest_host, _),) = Counter(self._handshakes.values()).most_common(1)

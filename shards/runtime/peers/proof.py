@@ -23,7 +23,8 @@ class VerifiedCertificate:
         self.take(session)
 
     def take(self, session: TlsSession) -> None:
-        """Replaces the stored TLS session with that of a newer handshake with the same process."""
+        """Stores the TLS session of a newer handshake with the same peer process, in place of the previous
+        session."""
         self.session = session
         self._authority = session.chain()[-1]
 

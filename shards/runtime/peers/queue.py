@@ -1,12 +1,14 @@
-"""The send queue of one connection to a peer: bounded, urgent sections first, and fair to all others.
+"""The send queue of one connection to a peer. It is bounded, sends urgent sections (encoded messages) first,
+and shares the connection fairly among all other sections.
 
-While the connection keeps up, each round's sections leave at once, as one frame. When it does not, they wait
-here and not in the socket. Heartbeats, votes and keepalives then go first. All other sections wait in
-*lanes*, which take turns. Only the sections of one lane keep their order, see :func:`lane_of`.
+While the connection keeps up, each round's sections leave at once, as one frame. When the connection falls
+behind, sections wait here rather than in the socket. Heartbeats, votes and keepalives then go first. All
+other sections wait in *lanes*, which take turns. Only the sections of one lane keep their order, see
+:func:`lane_of`.
 
 If the peer's release supports it, large sections are sent in pieces, and a :class:`Window` keeps the link's
 own buffers short. The queue is dropped with its connection, so a peer never gets messages that were meant for
-its previous boot.
+it before it restarted.
 
 Safety does not depend on any of this: Raft and NOPaxos tolerate any order of their messages.
 """
@@ -35,13 +37,14 @@ from quorate.shards.runtime.peers.window import Window
 
 FRAME_BYTES_TARGET: Final = 128 << 10
 """The target size of one write to the socket. A peer with an older release cannot receive a section in
-pieces, so it gets a larger section in one frame."""
+pieces, so a section above this size is sent to such a peer in one frame."""
 TURN_BYTES_MIN: Final = 4 << 10
 """The minimum number of bytes that a lane (an ordered stream of sections) may send in its round-robin turn.
 Smaller sections are never split."""
 DROP_BYTES: Final = 16 << 20
-"""When the send queue exceeds this size, new consensus messages of groups with a backlog are dropped, and
-above three times this size those of all groups. Raft and NOPaxos send them again."""
+"""When the send queue exceeds this size, it drops new consensus messages of groups that already have a
+backlog. Above three times this size, it drops new consensus messages of all groups. Raft and NOPaxos send
+dropped messages again."""
 QUEUED_BYTES_MAX: Final = 64 << 20
 """The connection is closed when its send queue exceeds this size."""
 _LANE_BACKLOG_BYTES: Final = 64 << 10
@@ -117,7 +120,8 @@ class PeerQueue:
         self._urgent: deque[bytes] = deque()
         self._lanes: dict[bytes, _Lane] = {}
         self._lane_order: deque[_Lane] = deque()
-        """The lanes of ``_lanes`` in round-robin order, the next to send first. None of them is empty."""
+        """The lanes of ``_lanes`` in round-robin order. The first lane sends next. None of these lanes is
+        empty."""
         self._last_lane_number = 0
         self._queued_bytes = 0
         """The total size of the queued sections. A section counts until its last piece is sent, so this also
@@ -183,7 +187,8 @@ class PeerQueue:
             return False  # A lost operation or answer would leave a caller waiting forever.
         if self._queued_bytes > 3 * self._drop_bytes:
             return True
-        # Keep NOPaxos submissions, because a leader replaces a sequencer that loses them.
+        # Keep NOPaxos submissions. If they were lost, the leader would conclude that the sequencer has
+        # failed, and replace it.
         return lane_bytes + len(data) > _LANE_BACKLOG_BYTES and not is_submission(data)
 
     def on_receipt(self, round_trip_us: int) -> None:
@@ -200,7 +205,8 @@ class PeerQueue:
             self._sink.send(_MARK)
 
     def pump(self) -> None:
-        """Sends frames, urgent sections first, as long as the connection and the window take them."""
+        """Sends frames, urgent sections first, as long as the connection and the flow control window have
+        room."""
         window = self.window
         if window is not None:
             window.shrink_to_recent_rate()
