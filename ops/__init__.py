@@ -4,8 +4,8 @@
 - ``nodes/``: configures and runs nodes; ``proxy/``: the gRPC proxy; ``jobs/``: runs a command under a lock
 - ``backups/``, ``transfer/``: backups and restores; export and import
 - ``integrations/``: the back ends for Celery, APScheduler and Django
-- ``testing/``: clusters for the tests of programs, and the pytest plugin
-- ``kubernetes/``: the start of a pod's node, and the controller
+- ``testing/``: clusters for testing users' programs, and the pytest plugin
+- ``kubernetes/``: the code that starts a node in a pod, and the controller
 - ``deploy/``: charts, units, alerts and build scripts, which are not part of the package
-- ``generators/``: writes the generated files, in a checkout
+- ``generators/``: writes the generated files of a source checkout
 """

@@ -6,15 +6,15 @@ A backup is a file of records, which is written and read from the beginning to t
     ``kind u8 | size u32 | stored size u32 | SHA-256 of the content``, and the content, compressed by zlib
 
 The first record is ``ABOUT``. Each group has a ``GROUP`` record, ``ROWS`` records and a ``GROUP_END``. If a
-group appears twice, only the later one counts. The last record is ``END``. Its content is the SHA-256 of the
-heads of all others, so nothing can be missing, changed or exchanged unnoticed.
+group appears twice, only its second appearance counts. The last record is ``END``. Its content is the SHA-256
+of the headers of all other records, so any missing, changed or reordered record is detected.
 
 A backup that ``etcdctl`` has saved continues with zeros up to a multiple of 512 bytes, and the SHA-256 of all
 preceding bytes. ``etcdctl`` discards a file without that trailer.
 
 In a directory with several backups, the content of ``ROWS`` records is in files below ``chunks/``, which all
-backups share. The name of each is its hash. Chunk boundaries are derived from the hashes of the rows' keys,
-so rows that have not changed since the last backup give the same chunks again.
+backups share. Each such file is named by its hash. Chunk boundaries are derived from the hashes of the rows'
+keys, so rows that have not changed since the last backup give the same chunks again.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ MAGIC: Final = b"QUORATE BACKUP\n"
 VERSION: Final = 1
 """The version of the file format. Increase it when an older release could not read the file."""
 CONTENT_BYTES_MAX: Final = 8 << 20
-"""The maximum size of a record's content. Nothing larger is read, whatever a file claims."""
+"""The maximum size of a record's content. The reader rejects any record that claims to be larger."""
 CHUNKS: Final = "chunks"
-"""The directory of the shared chunks, beside the backups that use them."""
+"""The name of the directory that holds the shared chunks. It is next to the backups that use the chunks."""
 _FILE_HEADER: Final = struct.Struct(f">{len(MAGIC)}sH")
 _GROUP_OWNER: Final = GROUP_SLOT.to_bytes(2, "big")
 _REMAINS_PREFIX: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
@@ -52,14 +52,14 @@ _READ_BYTES: Final = 1 << 20
 
 
 def count_entries(keys: Iterable[bytes]) -> int:
-    """Counts the keys of rows that belong to primitives. The other rows are the group's own, such as sessions
-    and history."""
+    """Returns how many of the row keys belong to primitives. The other rows hold the group's internal data,
+    such as sessions and history."""
     return sum([key[2:4] != _GROUP_OWNER and not key.startswith(_REMAINS_PREFIX, 2) for key in keys])
 
 
 def make_padding(size: int) -> bytes:
-    """Returns the zeros that go between a backup of this size and the trailing hash that ``etcdctl``
-    expects."""
+    """Returns the zero padding that follows a backup of ``size`` bytes. ``etcdctl`` expects this padding
+    before the trailing hash."""
     return bytes(-size % _SECTOR_BYTES)
 
 
@@ -69,14 +69,14 @@ class Kind:
     ABOUT: Final = 1
     """The cluster and the time of the backup, in JSON."""
     GROUP: Final = 2
-    """The group's number, u32, and the first row of its transfer; see
+    """The group's number as u32, followed by the header row of the group's state transfer; see
     ``shards/engine/snapshots/backups.py``."""
     ROWS: Final = 3
-    """Rows of the group, encoded as in the transfer."""
+    """Rows of the group, in the same encoding as in a state transfer."""
     SHARED_ROWS: Final = 4
     """Like ``ROWS``, but the content is in a shared chunk file."""
     GROUP_END: Final = 5
-    """The last row of the group's transfer."""
+    """The row that ends the group's state transfer."""
     END: Final = 6
 
 
@@ -101,8 +101,9 @@ class BackupWriter:
         self._file: Final = file
         self._chunks: Final = chunks
         self._folders: Final[set[Path]] = set()
-        """The folders that hold this backup's chunks. All must be synced, because even a chunk that an
-        interrupted backup left may not have a durable directory entry yet."""
+        """The folders that hold this backup's chunks. All of them must be synced, even if their chunks
+        already existed. A chunk that an interrupted backup left behind may not have a durable directory entry
+        yet."""
         self._created: Final[list[Path]] = []
         """The files in ``chunks`` that did not exist before."""
         self._heads: Final = hashlib.sha256()
@@ -122,15 +123,15 @@ class BackupWriter:
         self.written_bytes += len(stored)
 
     def end(self) -> None:
-        """Adds the last record, once all shared chunks are durable. Raises ``OSError``."""
+        """Syncs the folders of all shared chunks, and then adds the ``END`` record. Raises ``OSError``."""
         if self._chunks is not None and self._folders:
             for folder in (*sorted(self._folders), self._chunks, self._chunks.parent):
                 sync_directory(folder)
         self.add(Kind.END, self._heads.digest())
 
     def abandon(self) -> None:
-        """Deletes the chunks that this backup created, which could otherwise fill the disk and block all
-        later backups."""
+        """Deletes the chunks that this backup created. Otherwise they could fill the disk and block all later
+        backups."""
         for path in self._created:
             with suppress(OSError):  # The error that ended the backup is the one to report.
                 path.unlink()
@@ -145,8 +146,8 @@ class BackupWriter:
         path = chunk_path(chunks, digest)
         self._folders.add(path.parent)
         with suppress(OSError), open(path, "rb") as file:
-            # Verify before reuse: a damaged chunk would spoil every new backup, while retention deletes the
-            # good old ones.
+            # Verify the chunk before reusing it. A damaged chunk would corrupt every new backup, while
+            # retention would keep deleting the good older backups.
             stored = file.read(CONTENT_BYTES_MAX + 1)
             if _decompress(stored, len(content), digest) is not None:
                 return len(stored)
@@ -166,7 +167,7 @@ def chunk_path(chunks: Path, digest: bytes) -> Path:
 
 
 def write_durably(path: Path, content: bytes) -> None:
-    """Writes a file that only its owner can read, and syncs it, but not its directory."""
+    """Writes a file that only its owner can read. Syncs the file, but not its directory."""
     descriptor = open_to_write(path)
     with open(descriptor, "wb") as file:
         file.write(content)

@@ -1,6 +1,7 @@
-"""The process that saves a scheduled backup. It exits when its node does, even if the node is killed.
+"""The child process that saves a scheduled backup. It exits when its parent node exits, even if the node is
+killed.
 
-Otherwise it would keep the directory locked, and the next leader could not save the backup.
+An orphaned child would keep the directory locked, and the next leader could not save the backup.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from quorate.ops.cli.main import main
 
 def _exit_at_end_of_input() -> None:
     try:
-        os.read(0, 1)  # The node writes nothing.
+        os.read(0, 1)  # Blocks until EOF, because the node never writes.
     finally:
         # Exit abruptly, because the main thread may be stuck on a file server. The next backup removes
         # leftover files.

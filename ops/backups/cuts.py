@@ -1,7 +1,9 @@
-"""Opens cursors on all data groups so that they show all of each transaction across groups, or none of it.
+"""Opens a consistent set of backup cursors, one on each data group. Together the cursors show each
+cross-group transaction either completely or not at all.
 
-Such a set of cursors is a *cut*. It takes three rounds: every group pauses COMMIT and FORGET, every leader
-opens a cursor, and every group resumes. So no decision row appears or vanishes while the cursors open.
+Such a set of cursors is a *cut*. Opening a cut takes three rounds. First, every group pauses the COMMIT and
+FORGET steps of two-phase commit. Then every leader opens a cursor. Finally, every group resumes. So no
+decision row (the record of a commit) appears or vanishes while the cursors are being opened.
 
 - If a transaction committed before the pause, each of its other slots had prepared by then. That slot's
   cursor shows either the finished steps, or a reservation. In the second case the decision row still exists.
@@ -9,15 +11,16 @@ opens a cursor, and every group resumes. So no decision row appears or vanishes 
 
 A restore therefore runs the reservations that have a decision row, and drops the others.
 
-A pause expires, in case the backup dies. Safety does not depend on that time, since each group confirms in
-the third round that its pause has lasted. Slots may move between paused groups. A cut is void if it misses a
-slot, or if a group was created meanwhile, because that group did not pause.
+A pause expires after a timeout, in case the backup process dies. Safety does not depend on the timeout,
+because each group confirms in the third round that it was still paused. Slots may move between paused groups.
+A cut is invalid if it misses a slot. It is also invalid if a group was created meanwhile, because that group
+did not pause.
 
 A cursor stays on its node when the leadership moves. If the node dies, all groups need a new cut.
 
-A cluster that has never run such a transaction needs no cut. A group that has taken part in one refuses to be
-read without a cut. So a backup without a cut contains no part of such a transaction, even if the first one
-runs meanwhile.
+A cluster that has never run a cross-group transaction needs no cut. Once a group has taken part in such a
+transaction, it can be read only through a cut. So a backup without a cut never contains part of a cross-group
+transaction, even if the cluster's first one runs during the backup.
 """
 
 from __future__ import annotations
@@ -41,7 +44,8 @@ from quorate.shards.node.offline.restoring import find_missing_slots
 
 PAUSE_MS: Final = 2000
 PAUSE_MS_PER_GROUP: Final = 10
-"""On the first attempt, the pause expires after ``PAUSE_MS`` plus this much for each group."""
+"""The extra pause time for each group. On the first attempt, the pause expires after ``PAUSE_MS`` plus this
+value times the number of groups."""
 KEEPALIVE_S: Final = 5.0
 """How often a backup tells the nodes that it still needs their cursors."""
 _CONCURRENCY: Final = 50
@@ -50,11 +54,13 @@ _ANSWER_S: Final = 10.0
 
 
 class CutLost(Exception):
-    """The cut is void or cannot be read, but another one may succeed. The message says why."""
+    """Raised when a cut (a consistent set of backup cursors) is invalid or cannot be read. A new cut may
+    succeed. The message gives the reason."""
 
 
 async def is_cut_needed(client: Client, groups: Iterable[int]) -> bool:
-    """Returns whether one of the groups has taken part in a transaction across groups. Raises Failure."""
+    """Returns whether any of the groups has taken part in a cross-group transaction. If so, the backup needs
+    a consistent cut. Raises Failure."""
     for group in sorted(groups):
         if await _probe(client, group):
             return True
@@ -71,15 +77,16 @@ async def _probe(client: Client, group: int) -> bool:
 
 
 class Cut:
-    """One attempt to open and read a cut. The methods raise :class:`CutLost` and Failure."""
+    """One attempt to open and read a cut, which is a consistent set of cursors on all data groups. The
+    methods raise :class:`CutLost` and Failure."""
 
     def __init__(self, client: Client) -> None:
         self._client: Final = client
         self._id: Final = secrets.randbits(62)
         self._tokens: Final[dict[int, bytes]] = {}
-        """By group: the token of its pause, until the group has resumed."""
+        """Maps each paused group to the token of its pause. A group is removed when it resumes."""
         self._nodes: Final[dict[int, int]] = {}
-        """The node of each cursor that has not been read to its end, by group."""
+        """Maps each group that is not yet fully read to the node that holds the group's cursor."""
         self._used_nodes: Final[set[int]] = set()
         """All nodes that have opened a cursor."""
         self._last_keepalive_s = trio.current_time()
@@ -87,9 +94,10 @@ class Cut:
         """The encoded ``StateHead`` of each group's cursor."""
 
     async def open(self, patience: int) -> None:
-        """Opens the cursors. ``patience`` multiplies the time after which the pause expires."""
+        """Opens the cursors. The groups are paused meanwhile, and ``patience`` is a multiplier for the
+        timeout of that pause."""
         next_group, groups = await self._fetch_groups()
-        # A group without a leader must not keep the others paused.
+        # Wait for every group's leader first, so that a leaderless group cannot keep the others paused.
         await _for_each(groups, lambda group: _probe(self._client, group))
         pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_PER_GROUP * len(groups)), PAUSE_MS_MAX)
         with trio.move_on_after(pause_ms / 1000) as scope:
@@ -118,8 +126,7 @@ class Cut:
         del self._tokens[group]
 
     async def read_piece(self, group: int, number: int) -> bytes:
-        """Returns the piece of a group's state with this number, or empty bytes if the node has lost the
-        cursor."""
+        """Returns piece ``number`` of a group's state, or empty bytes if the node has lost the cursor."""
         if trio.current_time() - self._last_keepalive_s >= KEEPALIVE_S:
             self._last_keepalive_s = trio.current_time()
             await _for_each(sorted(set(self._nodes.values())), self._send_keepalive)
@@ -127,7 +134,8 @@ class Cut:
         return piece
 
     def mark_saved(self, group: int) -> None:
-        """Notes that a group is saved, so the cut no longer depends on its node."""
+        """Marks a group as saved, so that the cut no longer depends on the node that holds the group's
+        cursor."""
         del self._nodes[group]
 
     async def _send_keepalive(self, node: int) -> None:
@@ -162,8 +170,8 @@ class Cut:
 
 
 async def _for_each(numbers: Iterable[int], call: Callable[[int], Awaitable[object]]) -> None:
-    """Runs ``call`` for several numbers at a time. After an error it starts no more calls, and raises that
-    error once the others have returned."""
+    """Calls ``call`` with each of the numbers, several at a time. After an error, starts no more calls.
+    Raises the first error once the running calls have returned."""
     remaining = iter(numbers)
     errors: list[Exception] = []
 

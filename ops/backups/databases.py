@@ -1,6 +1,7 @@
 """``snapshot restore`` and ``recover`` for a cluster whose data is in a database.
 
-Both make a store in a temporary directory, as they do for a Raft node, and copy it into the journal.
+Both commands build a store in a temporary directory, as they do for a Raft node. They then copy that store
+into the journal.
 """
 
 from __future__ import annotations
@@ -50,11 +51,11 @@ from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
-"""If a journal gets no new record for this long, no process is active on it."""
+"""If a journal gets no new record for this many seconds, it is assumed to have no active process."""
 _PAUSE_S: Final = 0.01
 _APPEND_CONFLICT: Final = re.compile(r"does not end with the record|journal\w*_pkey")
-"""Matches the errors of an append that conflicts with another writer's, whether that came earlier or at the
-same time."""
+"""Matches the error messages of an append that conflicts with an earlier or concurrent append by another
+writer."""
 
 
 class _Workplace:
@@ -99,8 +100,8 @@ def _open_workplace(url: str, schema: str) -> Iterator[_Workplace]:
 def restore(
     path: Path, url: str, schema: str, groups: int | None, *, lock_wait_s: float | None
 ) -> tuple[Summary, Restored]:
-    """Bootstraps a cluster from a backup, in a schema that has no cluster. After an interruption, no
-    process serves from the schema until this is repeated. Raises ``BackupDamaged``, Failure."""
+    """Bootstraps a cluster from a backup, in a schema that has no cluster. If the restore is interrupted, no
+    process serves from the schema until the restore is repeated. Raises ``BackupDamaged``, Failure."""
     with _open_workplace(url, schema) as workplace:
         journal, locks = workplace.journal, OldLocks(lock_wait_s)
         with suppress(NoJournal):
@@ -182,7 +183,7 @@ def recover(
         writer = run_blocking(force_takeover(journal, state))
         locks = OldLocks(lock_wait_s)
         latest = survivor.state.shard_map.cluster_id
-        for report in state.reports:  # The database may be from before an earlier recovery.
+        for report in state.reports:  # A report may name a newer, already recovered cluster.
             latest = report.cluster if is_successor(report.cluster, latest) else latest
         now_s = time.time()
         cluster = make_successor_id(latest, int(now_s * 1000))
@@ -198,8 +199,8 @@ def recover(
 
 
 def _require_idle(journal: PostgresJournal) -> JournalState:
-    """Returns the journal's state after checking that no process is appending to it. Raises Failure if one
-    is."""
+    """Checks that no process is appending to the journal, and returns the journal's state. Raises Failure if
+    a process is still appending."""
     before = run_blocking(journal.look())
     time.sleep(max(0.0, QUIET_S - before.head_age_ms / 1000))
     state = run_blocking(journal.look())

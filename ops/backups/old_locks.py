@@ -1,8 +1,9 @@
 """Keeps a restored or recovered cluster from starting while programs still rely on the old cluster's locks.
 
-The new cluster may lack a grant, and cannot reach its holder. But a holder gives up by its own clock once the
-old cluster has been silent for its session timeout. So the commands leave their result unfinished, which no
-node serves, until that time has passed since they began.
+The new cluster may not know that a lock was granted, and cannot reach the holder. But a holder gives up its
+lock on its own once the old cluster has been silent for a session timeout. So ``snapshot restore`` and
+``recover`` keep the new store marked as unfinished until one session timeout after the command began. No node
+serves an unfinished store.
 """
 
 from __future__ import annotations
@@ -16,8 +17,9 @@ from quorate.router.session.settings import SessionSettings
 
 
 class OldLocks:
-    """Waits for the old cluster's locks to expire. Create it once the old cluster has stopped, and before the
-    restore or recovery begins, so that their duration counts towards the wait."""
+    """Waits for the old cluster's locks to expire. The wait is counted from the creation of this object.
+    Create the object after the old cluster has stopped but before the restore or recovery begins, so that
+    this work counts towards the wait."""
 
     def __init__(self, wait_s: float | None) -> None:
         """``wait_s`` is the value of ``--lock-wait``."""
@@ -25,8 +27,9 @@ class OldLocks:
         self._began_s: Final = time.monotonic()
 
     def wait_for_expiry(self, lease_ms: int) -> None:
-        """Waits until the old cluster's locks have expired. ``lease_ms`` is the longest lease in the data.
-        The data may lack entire sessions, so the default session timeout is always a lower bound."""
+        """Waits until the old cluster's locks have expired. ``lease_ms`` is the longest lease in the restored
+        data. That data may lack entire sessions, so the lease is assumed to be at least the default session
+        timeout."""
         longest_lease_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
         left_s = (
             self._began_s + (longest_lease_s if self._wait_s is None else self._wait_s) - time.monotonic()

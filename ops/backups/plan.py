@@ -14,7 +14,7 @@ _FORM: Final = re.compile(r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\
 _MISTYPED_SCHEDULE: Final = re.compile(
     r"\s(?:every|keep)[\s=:]*\d|\severy\s.*\b(?:minute|hour|day|night|week)s?\b|[,;]$", re.IGNORECASE
 )
-"""Matches the name of a directory that is probably a mistyped schedule."""
+"""Matches a directory name that is probably a mistyped schedule."""
 
 
 class Plan(NamedTuple):

@@ -40,7 +40,7 @@ _ROWS_PART: Final = bytes((Part.ROWS,))
 
 
 class Summary(NamedTuple):
-    """The contents of a backup, counted."""
+    """Summary statistics of a backup."""
 
     path: Path
     cluster: str
@@ -55,7 +55,7 @@ class Summary(NamedTuple):
 
 
 class Group:
-    """A group in a backup, while it is read."""
+    """Tracks the counts and the hash of one group while a backup is read."""
 
     def __init__(self, group: GroupId, slots: dict[int, int]) -> None:
         self.group: Final = group
@@ -74,12 +74,12 @@ class BackupScan:
         self._about: dict[str, Any] = {}
         self._groups: Final[dict[GroupId, Group]] = {}
         self.removed: Final[list[GroupId]] = []
-        """The groups that were removed while they were being saved; other groups took over their slots.
-        Filled in when :meth:`steps` has finished."""
+        """The groups that were removed from the cluster while the backup was saving them. Other groups took
+        over their slots. The list is filled in when :meth:`steps` has finished."""
 
     def steps(self) -> Iterator[tuple[Group, list[tuple[bytes, bytes]]]]:
-        """Yields each group once without rows, when it begins, and then with each batch of its rows. Raises
-        :class:`BackupDamaged`."""
+        """Reads the backup and yields (group, rows) pairs. The start of a group yields an empty list of rows.
+        Each following pair has one batch of that group's rows. Raises :class:`BackupDamaged`."""
         group: Group | None = None
         for record in self._reader.records():
             try:
@@ -130,7 +130,8 @@ class BackupScan:
             raise BackupDamaged(f"{path} lacks a part of the cluster")
 
     def cluster(self) -> bytes:
-        """Reads only the beginning, and returns the cluster's id. Raises :class:`BackupDamaged`."""
+        """Reads only the beginning of the backup, and returns the cluster's id. Raises
+        :class:`BackupDamaged`."""
         for _ in self.steps():
             if self._about:
                 break
@@ -221,8 +222,9 @@ def fill_store(
     wishes: RestoreOptions,
     lock_wait_s: float | None,
 ) -> tuple[Summary, Restored, bytes]:
-    """Fills an empty store from a backup, for the node ``name``. Also returns the node's admission to its
-    cluster. Raises :class:`BackupDamaged`, :class:`StoreDamaged` and :class:`StoreFailed`."""
+    """Fills an empty store from a backup, for the node ``name``. Returns the backup's summary, the result of
+    the restore, and the encoded record that admits the node to its cluster. Raises :class:`BackupDamaged`,
+    :class:`StoreDamaged` and :class:`StoreFailed`."""
     reading, restoring = BackupScan(path), StoreRestorer(store, partial(time.sleep, _PAUSE_S))
     for group, rows in reading.steps():
         if rows:

@@ -35,8 +35,8 @@ CHUNK_BYTES: Final = 512 << 10
 _CHUNK_BYTES_MIN: Final = CHUNK_BYTES // 4
 _CHUNK_BYTES_MAX: Final = CHUNK_BYTES * 4
 _TRIES_MAX: Final = 10
-"""The maximum number of attempts to read a group from the beginning, or to reread groups whose slots have
-moved."""
+"""The maximum number of attempts to read a group from the beginning. It also limits how often groups are
+reread because their slots have moved."""
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
 
@@ -58,7 +58,7 @@ class Saved(NamedTuple):
 
 
 class _Lost(Exception):
-    """The node that sent a group's state does not know the transfer any more."""
+    """Raised when the node that was sending a group's state no longer knows the transfer."""
 
 
 async def save(
@@ -68,9 +68,9 @@ async def save(
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.
 
-    Each group is saved as of a single moment, but that moment differs between groups. The backup has all of a
-    transaction or none; see ``cuts.py``. ``keep``: how many backups the directory keeps. ``tell`` is called
-    before each group. Raises Failure.
+    Each group is saved as of a single moment, but that moment differs between groups. The backup contains
+    each transaction either completely or not at all; see ``cuts.py``. ``keep`` is the number of backups to
+    keep in the directory. ``tell`` is a progress callback that is called before each group. Raises Failure.
     """
     with _open_destination(target) as (path, chunks):
         with _new_file(path) as file:
@@ -96,8 +96,8 @@ async def save(
 
 @contextmanager
 def _open_destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
-    """Yields the path of the new backup, and the directory of shared chunks or None. If ``target`` is a
-    directory, it stays locked during the block."""
+    """Yields the path of the new backup, and the directory of shared chunks (None if ``target`` is a file).
+    If ``target`` is a directory, it stays locked during the block."""
     if target.is_symlink():
         refuse_links(target.parent, lambda name: name == target.name)
     if not target.is_dir():
@@ -136,14 +136,15 @@ def lock_directory(directory: Path) -> Iterator[None]:
 
 
 def _is_lock_or_chunks(name: str) -> bool:
-    """Whether saving or removing backups writes to this entry of their directory."""
+    """Whether ``name`` is the lock file or the chunks folder of a backup directory. Saving and removing
+    backups writes to both."""
     return name in ("lock", CHUNKS)
 
 
 @contextmanager
 def _new_file(path: Path) -> Iterator[BinaryIO]:
-    """Yields a temporary file, which is synced and renamed to ``path`` at the end of the block. After an
-    error it is deleted."""
+    """Yields a temporary file, which is synced and renamed to ``path`` at the end of the block. If the block
+    raises an error, the file is deleted."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
     with open(open_to_write(part, os.O_WRONLY), "wb") as file:
         if not _try_lock(file, part):
@@ -180,17 +181,18 @@ class BackupJob:
     def __init__(
         self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: ProgressCallback
     ) -> None:
-        """``add`` takes the kind and the content of each record."""
+        """``add`` is called with the kind and the content of each record. ``tell`` is the progress
+        callback."""
         self._client: Final = client
         self._add: Final = add
         self._report_progress: Final = tell
         self._heads: Final[dict[int, StateHead]] = {}
         self._sizes: Final[dict[int, tuple[int, int]]] = {}
-        """Entries and bytes of each group."""
+        """For each group, its number of entries and its size in bytes."""
 
     @property
     def groups(self) -> int:
-        """Groups in the backup, without group 0."""
+        """The number of groups in the backup, not counting group 0."""
         return len(self._heads) - 1
 
     @property
@@ -223,8 +225,9 @@ class BackupJob:
         await self._save_group(SYSTEM_GROUP)
 
     async def _save_from_cut(self) -> None:
-        """Saves the data groups from one cut. A group that an earlier attempt saved, and that has since been
-        removed, stays in the file. It does no harm, since the cut has its slots at later epochs."""
+        """Saves the data groups from one consistent cut, and retries with a new cut if that cut is lost. An
+        earlier attempt may have saved a group that has since been removed. That group stays in the file,
+        which is harmless because the new cut has its slots at later epochs."""
         for tries in range(1, _TRIES_MAX + 1):
             cut = Cut(self._client)
             try:
@@ -262,8 +265,8 @@ class BackupJob:
             missing = find_missing_slots(head.slots for head in self._heads.values())
             if not missing:
                 break
-            # The missing slots moved from a group that was read after the move to one that was read before
-            # it.
+            # A slot is missing if it moved during the backup, from a group that was not yet read to a group
+            # that was already read.
             shard_map = await self._client.shard_map()
             groups = {shard_map.group(slot) for slot in missing}
         else:
@@ -316,8 +319,8 @@ class BackupJob:
 
 
 def is_chunk_boundary(key: bytes, size: int, chunk_size: int) -> bool:
-    """Whether a chunk ends with this row. That depends mainly on the row's key and size, not on earlier rows,
-    so later boundaries stay the same when some rows change."""
+    """Whether a chunk ends with this row. The decision depends mainly on the row's key and size, not on
+    earlier rows. So when some rows change, later boundaries stay the same."""
     if chunk_size < _CHUNK_BYTES_MIN:
         return False
     key_hash = xxhash.xxh3_64_intdigest(key) >> 32
@@ -325,9 +328,9 @@ def is_chunk_boundary(key: bytes, size: int, chunk_size: int) -> bool:
 
 
 async def _read_rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
-    """Yields the rows of a group's transfer, as key and encoded row. The first and the last one have an empty
-    key, and carry the transfer's head and end instead of a row. ``read(n)`` returns the transfer's ``n``-th
-    piece."""
+    """Yields the rows of a group's state transfer, as (key, encoded row) pairs. The first and the last pair
+    have an empty key. They carry the transfer's header and trailer instead of a row. ``read(n)`` returns the
+    transfer's ``n``-th piece."""
     number, buffer = 0, b""
     is_first = True
     while True:

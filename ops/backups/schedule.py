@@ -1,9 +1,9 @@
 """Backups that the cluster saves by itself: ``backup = "DIR every 24h keep 7"`` in the nodes' settings.
 
-The node that leads group 0 saves them, in a process of its own. It notes in the cluster's state when it
-begins, and the outcome. So another leader knows whether the next backup is due, and whether the node that is
-saving a backup is still up. If the leader starts no backup, because it lacks the setting, another node notes
-a failure.
+The node that leads group 0 saves each backup in a child process. It records the backup's start and outcome in
+the cluster's state. From that record, a new leader can tell whether the next backup is due, and whether the
+node that is saving a backup is still up. If the leader lacks the setting and so starts no backup, another
+node records a failure.
 """
 
 from __future__ import annotations
@@ -32,20 +32,21 @@ from quorate.shards.storage.store.small_file import sync_directory
 POLL_S: Final = 5.0
 """How often a node checks whether a backup is due."""
 RETRY_S: Final = 600.0
-"""A backup that failed is tried again after this time, or after the interval if that is shorter."""
+"""The delay before a failed backup is retried. If the backup interval is shorter, the interval is used
+instead."""
 ERROR_CHARS_MAX: Final = 500
 _PAUSE_S: Final = 1.0
 _CHILD: Final = "from quorate.ops.backups.child import run; run()"
 
 
 def is_due(plan: Plan, last: Backup | None, now_s: float, node: str, running: set[str]) -> bool:
-    """Whether ``node`` should save a backup now. ``last`` is what the cluster knows of the last one, and
+    """Whether ``node`` should save a backup now. ``last`` is the cluster's record of the most recent backup.
     ``running`` has the names of the nodes that are up."""
     if last is None:
         return True
     if last["ended"] is None:
         return last["node"] == node or last["node"] not in running  # The process that saved it is gone.
-    # A time far in the future is from a wrong clock, and must not suspend the backups until then.
+    # Use abs(): a wrong clock may have recorded a time far in the future, which must not suspend the backups.
     if last["error"] is not None:
         return abs(now_s - last["ended"]) >= min(RETRY_S, plan.every_s)
     return abs(now_s - last["began"]) >= plan.every_s
@@ -58,7 +59,8 @@ def _is_missed(plan: Plan, last: Backup | None, now_s: float) -> bool:
 
 
 def _can_write(directory: Path) -> bool:
-    """Whether this process may save backups in ``directory``, or create it."""
+    """Whether this process may save backups in ``directory``. If the directory does not exist, whether this
+    process may create it."""
     if os.path.exists(directory / "lock") and not os.access(directory / "lock", os.W_OK):
         return False  # Another user owns the backups, perhaps because another host uses different user ids.
     while not os.path.exists(directory):
@@ -89,7 +91,8 @@ class ClusterNode(Protocol):
 
     @property
     def follows_cluster(self) -> bool:
-        """Whether this node is connected to another node that leads group 0, and so may log records there."""
+        """Whether another node leads group 0 and this node is connected to it. If so, this node can log
+        records in group 0."""
 
     @property
     def connected_names(self) -> set[str]:
@@ -113,13 +116,12 @@ class Schedule:
         self._tls: Final = tls or Tls()
 
     async def run(self) -> None:
-        """Saves backups when they are due, until cancelled. Warns at once if this node cannot write to the
-        directory, since it may become the leader much later."""
+        """Saves backups when they are due, until cancelled. Warns at startup if this node cannot write to the
+        directory. Otherwise the problem would show only when the node becomes the leader."""
         # All access to the directory runs in a thread, because a file server may hang.
         if not await trio.to_thread.run_sync(_can_write, self._plan.directory, abandon_on_cancel=True):
             log.warning("this node cannot write backups", directory=str(self._plan.directory))
-        # Long enough for a leader that has the setting to start the backup, even if its clock is a little
-        # behind.
+        # Give the leader this long to start a due backup, because its clock may be a little behind.
         patience_s = min(RETRY_S, self._plan.every_s / 2)
         missed_s = 0.0
         while True:
@@ -136,8 +138,8 @@ class Schedule:
             await trio.sleep(POLL_S)
 
     async def _note_missed(self) -> None:
-        """Records that the leader did not start a due backup. Tries only once, because by a retry another
-        leader may have started one."""
+        """Records that the leader did not start a due backup. Does not retry, because a new leader may have
+        started a backup in the meantime."""
         error = "the node that leads group 0 has not begun it; give every node the same `backup` setting"
         log.error(f"the scheduled backup failed: {error}")
         outcome = self._new_backup_record()
@@ -185,8 +187,8 @@ class Schedule:
             await trio.sleep(_PAUSE_S)  # Wait for group 0 to elect a leader.
 
     async def _note_overdue(self, record: Backup) -> None:
-        """Records an error once the backup has run for a whole interval and delays the next one. The backup
-        continues, since it may only be slow."""
+        """Records an error if the backup is still running after a whole interval, and so delays the next
+        backup. The backup is not cancelled, because it may only be slow."""
         await trio.sleep(self._plan.every_s)
         error = (
             f"it has not ended within its interval of {self._plan.every_s:.0f} s; check that "
@@ -196,8 +198,8 @@ class Schedule:
         await self._log_outcome({**record, "error": error})
 
     async def _cancel_if_replaced(self, scope: trio.CancelScope) -> None:
-        """Cancels this backup when another node starts its own, which it does if it considers this node
-        down."""
+        """Cancels this node's backup if another node starts a backup. Another node does that when it
+        considers this node down."""
         while True:
             await trio.sleep(_PAUSE_S)
             if self._node.settings[Setting.BACKUP]["node"] != self._name:

@@ -16,8 +16,8 @@ from quorate.router.client.client import Client
 
 
 async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]) -> bytes:
-    """Streams a backup to ``send``, and reads more only when ``send`` returns. Returns the hash that must
-    follow the backup. Raises QuorateError."""
+    """Streams a backup to ``send``. Reads more data from the cluster only after ``send`` returns. Returns the
+    hash that the caller must send after the backup. Raises QuorateError."""
     buffer, digest = io.BytesIO(), hashlib.sha256()
     writer = BackupWriter(buffer)
 

@@ -3,7 +3,7 @@
 - ``program.py``, ``arguments.py``, ``values.py``: parse command lines, arguments and values
 - ``sources.py``, ``step_words.py``, ``toml_files.py``: read values, steps and settings from files
 - ``helptext.py``, ``mistakes.py``, ``completing.py``, ``names.py``: help, suggestions and shell completion
-- ``common.py``, ``contexts.py``, ``tracing.py``: a command's client, its cluster and its trace
+- ``common.py``, ``contexts.py``, ``tracing.py``: set up a command's client, target cluster and tracing
 - ``access_lists.py``: reads users, roles and tokens page by page
 - ``output.py``, ``tables.py``, ``progress.py``, ``logs.py``: print results, progress and logs
 - ``confirming.py``, ``signals.py``, ``exits.py``: confirmations, signals and exit codes

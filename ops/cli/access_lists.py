@@ -16,7 +16,7 @@ ListName = Literal["users", "roles", "tokens"]
 
 
 async def fetch_access_summary(ask: Ask) -> AccessPage:
-    """Fetches whether access control is on, who the caller is, and the number of users."""
+    """Fetches a summary of access control: whether it is on, who the caller is, and the number of users."""
     return await _fetch_page(ask, None, "")
 
 
@@ -36,7 +36,7 @@ async def _fetch_page(ask: Ask, list_name: ListName | None, cursor: str) -> Acce
         page: AccessPage = await ask("access", list_name or "", cursor)
     except (Failure, ProtocolError) as error:
         # A leader of an older release cannot page, so ask it for the whole list. Do that only for the first
-        # page, since it would repeat earlier pages.
+        # page, because later the whole list would repeat rows that were already fetched.
         if WRONG_ARGUMENTS not in str(error) or cursor:
             raise
         whole: AccessList = await ask("access")

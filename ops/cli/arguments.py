@@ -1,7 +1,7 @@
 """The types of arguments and options, with their parsers.
 
 A command that declares ``key: KeyArgument`` and ``value: ValueArgument`` gets the parsed key and value, and
-has the options that tell how to parse them (``--key-as``, ``--text``).
+automatically gains the options that control how they are parsed (``--key-as``, ``--text``).
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ class Absent(Enum):
 
 
 ABSENT: Final = Absent.ABSENT
-"""The default of an optional value argument. None cannot serve for that, because it is a valid value."""
+"""The default of an optional value argument. None cannot be the default, because None is a valid value."""
 
 
 def read_by(parse: Callable[[str], T], shown: str) -> Parameter:
-    """Declares an argument or option that is parsed by ``parse``, which raises ValueError. Help shows
-    ``shown`` as the placeholder of its value."""
+    """Declares an argument or option whose text is converted by ``parse``. ``parse`` raises ValueError for
+    bad input. Help shows ``shown`` as the placeholder for the value."""
     return Parameter(read=parse, value=shown)
 
 
@@ -140,16 +140,16 @@ def _parse_file(text: str) -> Path:
 
 
 NON_EMPTY: Final = Parameter(read=_parse_non_empty)
-"""Rejects an empty value. For arguments that narrow a command, which an unset shell variable must not widen
-to everything."""
+"""Rejects an empty value. Use it for arguments that restrict a command's scope. Otherwise an unset shell
+variable would make the command apply to everything."""
 
 CONDITIONS: Final = Group("Conditions", help="at most one", exclusive=True, sort_key=50)
 
 Condition = Parameter(group=CONDITIONS)
-"""Puts an option in the group of conditions, of which at most one may be given."""
+"""Puts an option in the ``CONDITIONS`` group. At most one option of that group may be given."""
 
 Whole = Annotated[int, read_by(parse_whole, "N")]
-"""A whole number of 64 bits."""
+"""A 64-bit integer."""
 Positive = Annotated[int, read_by(_parse_positive, "N")]
 Words = Annotated[tuple[str, ...], read_by(_parse_words, "NAME,…")]
 Numbers = Annotated[tuple[int, ...], read_by(_parse_numbers, "N,…")]
@@ -177,8 +177,8 @@ GivenFileName = Annotated[str, read_by(lambda text: str(_parse_file(text)), "FIL
 NodeName = Annotated[str, Parameter(offers="node")]
 ContextName = Annotated[str, Parameter(metavar="NAME", offers="context")]
 GivenCluster = Parameter(read=_parse_cluster)
-"""For options that select the cluster. Rejects an empty value, which must not fall back to the default
-cluster."""
+"""A parameter for options that select the cluster. It rejects an empty value, instead of falling back to the
+default cluster."""
 PrimitiveName = Annotated[str, Parameter(offers="primitive")]
 UserName = Annotated[str, Parameter(offers="user")]
 RoleName = Annotated[str, Parameter(offers="role")]
@@ -192,7 +192,7 @@ Prefix = Annotated[KeyArgument, NON_EMPTY]
 """A prefix of keys."""
 ValueArgument = Annotated[Any, Meaning.VALUE]
 CommandLine = Annotated[str, Parameter(metavar="-- COMMAND ...")]
-"""The type of ``*command``: another program and its arguments."""
+"""The type of a ``*command`` parameter, which holds another program's name and arguments."""
 ElementArgument = Annotated[Key, Meaning.ELEMENT]
 ValueKind = Literal["json", "text", "bytes"]
 KeyKind = Literal["text", "int", "hex"]

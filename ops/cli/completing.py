@@ -1,7 +1,8 @@
-"""Finds what could come next on a command line, from the description of the commands.
+"""Computes shell completions from the definitions of the commands.
 
-It works on the words before the cursor and the typed part of the current word. zsh and fish pass split words
-and quote what they insert. bash passes the line, and gets what to insert with its quotes.
+The inputs are the words before the cursor and the typed part of the current word. zsh and fish split the line
+into words themselves, and quote the completions themselves. bash passes the raw line, and expects completions
+that are already quoted.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from quorate.primitives.registry import TYPES
 _COMMAND_FOLLOWS: Final = "-- "
 """The prefix of the placeholder that stands for another program's command line."""
 _NAME: Final = "name"
-"""The argument that names a primitive, in the commands of a type."""
+"""The name of the argument that holds a primitive's name, in the commands of each primitive type."""
 _TYPES: Final = {type_info.commands: type_info.name for type_info in TYPES}
 _SAFE: Final = frozenset("_@%+=:,./-")
-"""Punctuation that means nothing to bash, wherever it stands in a word."""
+"""Punctuation that never needs escaping in a bash word."""
 
 
 class Word(NamedTuple):
@@ -41,16 +42,17 @@ class Offer:
     files: bool = False
     """Whether a file or another program is expected."""
     names_of: str = ""
-    """The kind of name that belongs here, if any: "node", "user", "primitive", a type, or the like."""
+    """The kind of name that is expected at the cursor, such as "node", "user", "primitive" or a primitive
+    type. Empty if no name is expected."""
     before: str = ""
-    """The part of the current word before the value: ``--url=``."""
+    """The part of the current word that precedes the value, such as ``--url=``."""
     options: dict[str, str] = field(default_factory=dict)
-    """Values of the options before the cursor, by field."""
+    """The values of the options that were typed before the cursor, keyed by parameter name."""
 
 
 def offer(program: App, words: Sequence[str], current: str) -> Offer:
-    """Returns the completions for the word ``current``, which follows ``words``. They are not filtered by the
-    prefix typed so far."""
+    """Returns the completions for the word ``current``, which follows ``words``. The completions are not
+    filtered by the prefix typed so far."""
     words = list(words[1:] if words[:1] == ["help"] else words)
     app, command, rest = program, Command(_placeholder_command, program.name), []
     while words:
@@ -159,13 +161,13 @@ def _help() -> None:
 
 
 class Line(NamedTuple):
-    """A line of bash up to the cursor."""
+    """A parsed bash command line, up to the cursor."""
 
     words: list[str]
-    """The words, without their quotes. The last one is the current word."""
+    """The words, without their quotes. The last word is the one being completed."""
     state: str
-    """The quoting state at the cursor: the open quote character if any, followed by a backslash if the line
-    ends with one."""
+    """The quoting state at the cursor. It holds the open quote character, if any. A backslash is appended if
+    the line ends with a backslash."""
 
 
 def read_line(line: str) -> Line:
@@ -202,8 +204,8 @@ def quote_for_bash(text: str, state: str) -> str:
     if state == "'":
         return text.replace("'", "'\\''")
     if state == '"':
-        # Inside double quotes, bash cannot escape an exclamation mark from history expansion, so close the
-        # quotes around it.
+        # Inside double quotes, bash cannot protect an exclamation mark from history expansion. So close the
+        # quotes before the mark, and reopen them after it.
         escaped = "".join(f"\\{one}" if one in '"\\$`' else one for one in text)
         return escaped.replace("!", '"\\!"')
     return "".join(one if one.isalnum() or one in _SAFE or not one.isascii() else f"\\{one}" for one in text)

@@ -8,7 +8,7 @@ from quorate.ops.cli.exits import CONDITION, Failure
 
 
 def can_ask() -> bool:
-    """Whether the command runs at a terminal. Scripts are not asked."""
+    """Whether the command runs at a terminal. A command that runs in a script never asks for confirmation."""
     return sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
 
 

@@ -1,4 +1,5 @@
-"""Named clusters of the user: ``contexts.toml`` in the user's configuration folder.
+"""Reads and writes the user's named clusters, which are stored in ``contexts.toml`` in the user's
+configuration folder.
 
     current = "production"
 
@@ -25,7 +26,8 @@ from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
 VARIABLE: Final = "QUORATE_CONTEXT"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _MODE: Final = 0o600
-"""Makes the file private to the user, since it has cluster addresses and paths of keys."""
+"""The file's permissions. Only the user may read the file, because it holds cluster addresses and the paths
+of keys."""
 _HEAD: Final = "# Clusters for quorate --context NAME. `quorate context` keeps no comments here.\n"
 
 
@@ -53,9 +55,10 @@ class Contexts:
     """The contents of the file."""
 
     current: str = ""
-    """The context to use if neither an option nor a variable names a cluster; may be empty."""
+    """The name of the context to use if neither an option nor an environment variable selects a cluster. May
+    be empty."""
     named: dict[str, Context] = field(default_factory=dict)
-    """Each context by its name in lower case."""
+    """The contexts, keyed by their lower-case names."""
 
     def get(self, name: str) -> Context:
         """The context ``name``. Raises Failure (not found)."""
@@ -122,8 +125,8 @@ def _parse_context(path: Path, name: str, settings: Any) -> Context:
 
 @contextmanager
 def edit_contexts() -> Iterator[Contexts]:
-    """Yields the user's contexts for editing, and saves them at the end of the block. A lock makes other
-    processes' edits wait meanwhile."""
+    """Yields the user's contexts for editing, and saves them at the end of the block. Holds a file lock
+    during the block, so that edits by other processes wait."""
     path = contexts_file()
     if not path.is_absolute():
         raise Failure("there is no home directory for the contexts; set XDG_CONFIG_HOME")
@@ -139,7 +142,7 @@ def edit_contexts() -> Iterator[Contexts]:
 
 
 def _save(path: Path, contexts: Contexts) -> None:
-    """Replaces the file as a whole, so that another process never reads a part of it."""
+    """Replaces the file atomically, so that no other process reads a partial file."""
     lines = [_HEAD]
     if contexts.current:
         lines.append(f"current = {_to_toml_string(contexts.current)}\n")
@@ -149,7 +152,7 @@ def _save(path: Path, contexts: Contexts) -> None:
             if (value := getattr(context, name)) is not None:
                 lines.append(f"{key} = {_to_toml_string(value)}\n")
     part = path.with_name(f".{path.name}.part")
-    part.unlink(missing_ok=True)  # A process that was killed may have left it.
+    part.unlink(missing_ok=True)  # A killed process may have left this file behind.
     try:
         with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _MODE), "w", encoding="utf-8") as file:
             file.writelines(lines)

@@ -1,5 +1,5 @@
-"""Exit codes and error messages: every exception of a command becomes an exit code and a message, never a
-traceback."""
+"""Defines exit codes and error messages. Every exception that a command raises is turned into an exit code
+and a message, never a traceback."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class UsageError(Failure):
 
 @contextmanager
 def reported_as(failure: type[Failure], *kinds: type[Exception]) -> Iterator[None]:
-    """Turns errors of these ``kinds`` into a ``failure`` with the same text."""
+    """Catches exceptions of the types in ``kinds``, and raises ``failure`` with the same message instead."""
     try:
         yield
     except kinds as error:
@@ -80,7 +80,7 @@ def trying_to(action: str) -> Iterator[None]:
 
 
 def notice(text: str, priority: int = NOTICE) -> None:
-    """Prints ``quorate: text`` to standard error, or drops it if that would fail or block."""
+    """Prints ``quorate: text`` to standard error. Drops the message if writing it would fail or block."""
     write_line(sys.stderr, f"quorate: {redact_passwords(text)}", priority)
 
 
@@ -107,8 +107,8 @@ _CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
 
 
 def pick_main_error(error: BaseException) -> BaseException:
-    """Returns the most important exception in an exception group: an invariant violation, then an interrupt,
-    then the first that is not a cancellation."""
+    """Returns the most important exception in an exception group. An invariant violation ranks first, and an
+    interrupt second. Otherwise returns the first exception that is not a cancellation."""
     leaves: list[BaseException] = []
     pending: list[BaseException] = [error]
     while pending:
@@ -146,7 +146,8 @@ def _use_option_names(text: str) -> str:
 
 
 def one_line(error: BaseException) -> str:
-    """The message of ``error`` on one line, or the name of its type if it has none."""
+    """Returns the message of ``error`` on one line. If the message is empty, returns the name of the error's
+    type."""
     if isinstance(error, OSError) and error.strerror:
         where = f"{error.filename}: " if error.filename else ""
         return f"{where}{error.strerror[:1].lower()}{error.strerror[1:]}"

@@ -1,4 +1,4 @@
-"""Help for a command or a group of them, as plain text."""
+"""Formats the plain-text help for a command or a group of commands."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def _format_command(command: Command, width: int) -> Iterator[str]:
 
 
 def helps_of(command: Command) -> dict[str, str]:
-    """The help for each argument and option, by field."""
+    """Returns the help text of each of the command's arguments and options, keyed by parameter name."""
     _, helps = read_doc(command.function.__doc__ or "")
     for bundle in command.bundles.values():
         helps.update(_fields(bundle))

@@ -1,5 +1,5 @@
-"""Logging to standard error: readable lines at a terminal, otherwise one JSON object per line. systemd's
-journal gets the level of each line as its priority."""
+"""Sets up logging to standard error. A terminal gets readable lines, and anything else gets one JSON object
+per line. Under systemd, each line's level becomes its journal priority."""
 
 from __future__ import annotations
 

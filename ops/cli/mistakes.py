@@ -28,9 +28,10 @@ _SYNONYMS: Final = (
     ("serve", "server", "node", "daemon"),
     ("status", "health", "ping", "endpoint", "nodes", "members"),
 )
-"""Synonyms, including the names that other tools use. Earlier ones in a line are suggested first."""
+"""Groups of command names that mean the same, including the names that other tools use. Within a group,
+earlier names are suggested first."""
 _GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
-"""The groups of commands for the types of primitives."""
+"""The names of the command groups of the primitive types."""
 _SHOWN_MAX: Final = 3
 
 
@@ -50,8 +51,9 @@ def explain_unknown_command(program: App, app: App, path: str, word: str, rest: 
 
 
 def _suggest_in_group(program: App, app: App, path: str, word: str) -> list[str]:
-    """Returns suggestions for an unknown command of a group: a similar command of that group, a command of
-    ``quorate primitive``, or a command named like the group, as for ``quorate set A B``."""
+    """Returns suggestions for an unknown command in a group. First looks for a similar command in that group
+    or in ``quorate primitive``. Failing that, looks for commands that have the group's name, since ``quorate
+    set A B`` may mean another type's ``set`` command."""
     usages = [_usage(app, path, name) for name in _find_similar(app, word)[:1]]
     if app.name in _GROUPS:
         if word in ("ls", "list"):
@@ -75,7 +77,8 @@ def _suggest_top_level(program: App, path: str, word: str, rest: Sequence[str]) 
 
 
 def _find_in_type_groups(program: App, word: str) -> list[str]:
-    """Returns the usage lines of a few commands called ``word``, from the groups of all types."""
+    """Searches the command groups of all primitive types for commands named ``word``. Returns the usage lines
+    of the first few."""
     groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_GROUPS)]
     return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
 
@@ -86,7 +89,8 @@ def _synonyms(word: str) -> list[str]:
 
 
 def _find_similar(app: App, word: str) -> list[str]:
-    """Commands of ``app`` with a similar spelling, then those with a similar meaning."""
+    """Returns the commands of ``app`` that resemble ``word``. Similar spellings come first, and synonyms
+    after them."""
     near = get_close_matches(word.lower(), list(app), 1, 0.75)
     return [*near, *(name for name in _synonyms(word) if name in app)]
 
@@ -97,7 +101,8 @@ def _usage(app: App, path: str, name: str) -> str:
 
 
 def explain_unknown_option(error: UnknownOption) -> str:
-    """The message for an unknown option: suggests a similar one, or ``--`` before a value with a dash."""
+    """Returns the error message for an unknown option. The message may suggest a similar option, or putting
+    ``--`` before a value that starts with a dash."""
     command = error.command
     text = f"unknown option {error.name}"
     near = get_close_matches(error.name, list(command.options), 1, 0.6)

@@ -14,12 +14,13 @@ _ACCESS_LISTS: Final[dict[str, tuple[ListName, str]]] = {
     "role": ("roles", "role"),
     "token": ("tokens", "id"),
 }
-"""For users, roles and tokens: the access list to fetch, and the field of its rows that holds the name."""
+"""Maps each kind of name (user, role or token) to the access list to fetch, and to the field that holds the
+name in that list's rows."""
 
 
 async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
-    """Lists the names of a ``kind``, such as node, user or session. For primitives, ``kind`` is their type,
-    or "primitive" for all types, and only names with ``prefix`` are listed."""
+    """Lists the names of a ``kind``, such as node, user or session. To list primitives, pass their type as
+    ``kind``, or "primitive" for all types. Only primitives are filtered by ``prefix``."""
     if kind == "node":
         for info in (await client.shard_map()).nodes.values():
             yield info.name
@@ -32,7 +33,7 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
             str(one[field]) for one in await fetch_access_rows(client.admin, list_name)
         ):
             yield name
-    elif kind == "namespace":  # Namespaces with a quota come first, since older nodes list no others.
+    elif kind == "namespace":  # List those with a quota first: older nodes report no others.
         with_quota = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
         for name in with_quota:
             yield name

@@ -1,7 +1,7 @@
 """Prints results to standard output in the formats ``table``, ``json``, ``jsonl`` and ``simple``.
 
-A command returns one answer or rows. Rows from a stream are printed as they come; ``table`` prints them in
-pages of :data:`PAGE_ROWS`.
+A command returns either a single record or a sequence of rows. Rows from a stream are printed as they come;
+``table`` prints them in pages of :data:`PAGE_ROWS`.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ T = TypeVar("T")
 Row = Mapping[str, Any]
 
 PAGE_ROWS: Final = 1000
-"""Rows in a page of a table."""
+"""The number of rows in one page of a table."""
 _QUOTED: Final = re.compile(r'^"|[\x00-\x1f\x7f-\x9f\u2028\u2029]')
-"""Texts that ``simple`` quotes: those with control characters, such as tabs and newlines, and those that
-begin with a quotation mark."""
+"""Matches the texts that the ``simple`` format must quote. These are texts that contain a control character,
+such as a tab or newline, or that begin with a quotation mark."""
 
 
 def format_cell(value: Any) -> str:
@@ -56,9 +56,9 @@ Columns = Sequence[str | Column]
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A result that is one record. ``table`` and ``simple`` print the line ``plain``, or with ``parts`` the
-    fields of the record, or nothing. If ``plain`` has several columns, ``simple`` needs them quoted: see
-    :func:`answer_in_columns`."""
+    """A result that is one record. The ``table`` and ``simple`` formats print the record's fields if
+    ``parts`` is true. Otherwise they print the line ``plain``, or nothing if ``plain`` is None. If ``plain``
+    has several columns, the ``simple`` format needs a quoted version of it; see :func:`answer_in_columns`."""
 
     record: Row
     plain: str | None = None
@@ -69,7 +69,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """A result of many rows; ``table`` and ``simple`` print ``columns``."""
+    """A result with many rows. The ``table`` and ``simple`` formats print only the given ``columns``."""
 
     columns: Columns
     rows: AsyncIterator[Row] | Sequence[Row]
@@ -80,19 +80,21 @@ Result = Answer | Rows
 
 
 def answer_with(**record: Any) -> Answer:
-    """The answer with these fields. ``table`` and ``simple`` print the value of the last one."""
+    """Returns an answer that has the keyword arguments as its fields. The ``table`` and ``simple`` formats
+    print only the value of the last field."""
     return Answer(record, show([*record.values()][-1]))
 
 
 def answer_in_columns(record: Row, columns: Sequence[str], rows: Sequence[Row], code: int = DONE) -> Answer:
-    """The answer ``record``. ``table`` and ``simple`` print ``rows``, with tabs between the columns."""
+    """Returns an answer that is printed as ``record`` in the JSON formats. The ``table`` and ``simple``
+    formats print ``rows`` instead, with tabs between the columns."""
     plain = "\n".join(["\t".join(_cells(columns, row)) for row in rows])
     return Answer(record, plain or None, code, simple=format_simple_rows(columns, rows) or None)
 
 
 def met(record: Row, done: bool, *, as_: str = "done", otherwise: int = CONDITION) -> Answer:
-    """Returns the answer of a conditional command. Its exit code says whether it was ``done``, and so does
-    the JSON field named by ``as_``."""
+    """Returns the answer of a conditional command. The exit code is ``DONE`` if ``done`` is true, and
+    ``otherwise`` if not. ``done`` is also added to the record, in the field named by ``as_``."""
     return Answer({**record, as_: done}, code=DONE if done else otherwise)
 
 
@@ -132,8 +134,8 @@ def write_one(format: Format, answer: Answer) -> None:
 
 
 def check_writable(file: Path, what: str = "the page") -> None:
-    """Raises Failure if ``file`` cannot be written. A command calls it before long work; an existing file
-    stays as it is."""
+    """Raises Failure if ``file`` cannot be written. Call this before starting long work. An existing file is
+    not changed."""
     try:
         check_file_writable(file)
     except OSError as error:
@@ -146,7 +148,8 @@ def write_line(text: str) -> None:
 
 
 def write_answer(format: Format, answer: Row, plain: str | None = None) -> None:
-    """Prints one answer: all of it in JSON, otherwise the line ``plain``, if any."""
+    """Prints one answer. The JSON formats print the whole answer. The other formats print the line ``plain``,
+    if it is given."""
     if format == "json":
         write_line(to_json(answer, indent=2))
     elif format == "jsonl":
@@ -168,7 +171,7 @@ def write_record(format: Format, record: Row) -> None:
 
 
 def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
-    """Prints rows; ``table`` and ``simple`` show ``columns``."""
+    """Prints rows. The ``table`` and ``simple`` formats show only the given ``columns``."""
     if format == "json":
         write_line(to_json(list(rows), indent=2))
     elif format == "jsonl":
@@ -184,8 +187,9 @@ def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """How to format rows that arrive one by one. ``table`` prints ``line(row)``. The format ``simple`` prints
-    ``columns``, unless the function ``simple`` is given."""
+    """Describes how to format rows that arrive one by one. The ``table`` format prints ``line(row)``. The
+    ``simple`` format prints ``simple(row)`` if that function is given, and the row's ``columns``
+    otherwise."""
 
     line: Callable[[Row], str]
     columns: Columns = ()
@@ -193,7 +197,8 @@ class Live:
 
 
 class LiveWriter:
-    """Prints each row at once. A context manager, because JSON needs a closing bracket."""
+    """Prints each row as soon as it arrives. Use it as a context manager, so that it can write the closing
+    bracket of JSON output."""
 
     def __init__(self, format: Format, live: Live) -> None:
         self._format: Final = format
@@ -251,7 +256,8 @@ async def write_stream(format: Format, columns: Columns, rows: AsyncIterator[Row
 
 
 def _check_decoded(row: Row) -> bool:
-    """Whether all values of ``row`` could be decoded. Reports one that could not on standard error."""
+    """Returns whether all values of ``row`` could be decoded. Reports the first undecodable value on standard
+    error."""
     for name, value in row.items():
         if isinstance(value, Unreadable):
             key = row.get("key")
@@ -264,8 +270,8 @@ def _check_decoded(row: Row) -> bool:
 
 def quote_cell(text: str) -> str:
     """Quotes ``text`` for a column of the ``simple`` format. It becomes a JSON string if it contains a
-    control character such as a tab or newline, or begins with a quotation mark. So a reader decodes columns
-    that begin with a quotation mark, and no others."""
+    control character such as a tab or newline, or begins with a quotation mark. So a program that reads the
+    output must JSON-decode exactly those columns that begin with a quotation mark."""
     return to_json(text) if _QUOTED.search(text) else text
 
 
@@ -307,6 +313,7 @@ def make_table(columns: Columns, rows: Sequence[Row]) -> Table:
 
 
 def print_position(position: Position | None) -> None:
-    """Prints to standard error the position for ``watch --position`` and ``--read causal:``."""
+    """Prints a position to standard error. The user can pass it to ``watch --position`` or ``--read
+    causal:``."""
     if position is not None:
         sys.stderr.write(f"position: {position}\n")

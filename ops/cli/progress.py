@@ -1,4 +1,5 @@
-"""Progress of a long computation on standard error: a bar at a terminal, otherwise a line every 10 s."""
+"""Shows the progress of a long computation on standard error. A terminal gets a progress bar, and anything
+else gets a line every 10 s."""
 
 from __future__ import annotations
 
@@ -11,12 +12,12 @@ from rich.progress import BarColumn, MofNCompleteColumn, TaskID, TextColumn, Tim
 from rich.progress import Progress as Bar
 
 EVERY_S: Final = 10.0
-"""Time between lines without a terminal."""
+"""The interval between progress lines when standard error is not a terminal."""
 
 
 class Progress:
-    """Counts steps. ``what`` names them in the plural; ``guesses`` adds an estimate of the remaining time at
-    a terminal."""
+    """Counts steps and shows the progress. ``what`` is a plural noun for the steps. If ``guesses`` is true,
+    the bar at a terminal also estimates the remaining time."""
 
     def __init__(self, what: str, total: int | None = None, *, guesses: bool = True) -> None:
         self._what: Final = what
@@ -40,7 +41,7 @@ class Progress:
 
     @property
     def seconds(self) -> float:
-        """Time since the start, above 0."""
+        """The seconds since the start. Always greater than 0."""
         return max(time.monotonic() - self._began, 1e-6)
 
     def per_hour(self, count: int) -> int:

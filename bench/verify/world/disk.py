@@ -1,8 +1,8 @@
-"""A disk that may lose unsynced writes, and the engine's store on it.
+"""A simulated disk that may lose unsynced writes, and the engine's store on that disk.
 
-A :class:`Disk` outlives the node's process. It has the durable state and, in order, the batches written since
-the last sync. A crash keeps a prefix of those batches, each whole or not at all, as a write-ahead log
-does. The seed decides how many. A :class:`SimStore` is the store as one boot of a node opened it.
+A :class:`Disk` outlives the node's process. It holds the durable state, and the list of batches written since
+the last sync. As with a write-ahead log, a crash keeps a prefix of that list and never splits a batch. The
+seed decides how many batches survive. Each time a node starts, it opens a new :class:`SimStore` on its disk.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ _RowsByState = dict[tuple[GroupId, int], dict[bytes, bytes | None]]
 
 
 class SimBatch:
-    """The writes of one round, recorded so that they can be applied to several images."""
+    """The writes of one engine round. They are recorded so that they can be applied to both the live and the
+    durable state of a disk."""
 
     __slots__ = (
         "_rows",
@@ -53,8 +54,8 @@ class SimBatch:
         self.appends: list[tuple[GroupId, tuple[Entry, ...], Index]] = []
         self.hard_states: list[tuple[GroupId, HardState]] = []
         self._rows: list[_RowsByState] = [{}]
-        """Row changes, split at each range removal to keep their order: item ``i`` applies before
-        ``spans[i]``, and the last item after all spans."""
+        """The row changes, split into segments at each range removal so that their order is kept. Segment
+        ``i`` is applied before ``spans[i]``. The last segment is applied after all spans."""
         self.spans: list[tuple[GroupId, int, bytes, bytes]] = []
         """Spans of rows to remove."""
         self.applies: list[tuple[GroupId, Index, Membership]] = []
@@ -211,7 +212,8 @@ def _check_hard_state(
 
 
 class Disk:
-    """The durable image and the batches written since, in order. Both survive the process."""
+    """A simulated disk. It holds the durable state, and the batches written since the last sync. The object
+    outlives the node's process."""
 
     __slots__ = (
         "_checks_votes",
@@ -232,8 +234,9 @@ class Disk:
     )
 
     def __init__(self, *, checks_votes: bool = True) -> None:
-        """``checks_votes``: whether to check that a stored vote never changes within a term. Under NOPaxos,
-        two candidates may claim a view while members change, and the loser's voters then store the winner."""
+        """If ``checks_votes`` is true, the disk checks that a stored vote never changes within a term. That
+        rule does not hold under NOPaxos. There, two candidates may claim the same view during a membership
+        change, and the nodes that voted for the loser then store the winner."""
         self._checks_votes: Final = checks_votes
         self.durable = Image()
         """The state that survives any crash. Its state machine rows are brought up to date only when a crash
@@ -256,15 +259,14 @@ class Disk:
         self.foreign_bytes = 0
         """The space that other programs take."""
         self._used = 0, 0
-        """Caches the size of the content: the value of ``written`` when it was last computed, and the
-        size."""
+        """A cache of the content's size, as (value of ``written`` when the size was computed, size)."""
         self._stalled = False
         self._waiting: list[Action] = []
         """The callbacks that complete stalled syncs."""
 
     @property
     def free_bytes(self) -> int:
-        """The free space of a disk with a limit."""
+        """The free space. Meaningful only if ``size_bytes`` is set."""
         if self._used[0] != self.written:
             self._used = self.written, self.live.size()
         return self.size_bytes - self.foreign_bytes - self._used[1]
@@ -297,8 +299,8 @@ class Disk:
         self._make_durable(max(count, 0))
 
     def crash(self, random: Random) -> tuple[int, int]:
-        """Loses some of the last unsynced batches, perhaps all or none. Returns how many survived, and how
-        many were unsynced."""
+        """Simulates a crash, which loses a random suffix of the unsynced batches, perhaps all or none.
+        Returns the number of unsynced batches that survived, and the number that were unsynced."""
         count = len(self.pending)
         kept = random.choice((0, count, random.randint(0, count)))
         self._make_durable(kept)
@@ -319,8 +321,8 @@ class Disk:
 
 
 class SimStore:
-    """The engine's store for one boot of a node. ``writing`` is called before each write, ``wrote`` after it
-    with the batch. Raises StoreDamaged if the disk is damaged."""
+    """The store that the engine uses until its node stops. ``writing`` is called before each write. ``wrote``
+    is called with the batch after each write. The constructor raises StoreDamaged if the disk is damaged."""
 
     __slots__ = ("_disk", "_refused", "_writing", "_wrote", "log_times")
 
@@ -399,8 +401,8 @@ class SimStore:
 
 class SimSyncer:
     """Simulates the sync thread. It runs one sync at a time, each with a delay drawn from ``delay_ms``. A
-    sync makes durable what was written when it began. ``failed`` is called if a sync fails; no sync
-    follows."""
+    sync persists the batches that were written before it began. If a sync fails, ``failed`` is called and no
+    further sync runs."""
 
     __slots__ = (
         "_disk",
@@ -443,7 +445,7 @@ class SimSyncer:
             self._begin()
 
     def stop(self) -> None:
-        """Ends the syncer with the node's process: no further sync completes."""
+        """Stops the syncer because the node's process has ended. No further sync completes."""
         self._stopped = True
 
     def _begin(self) -> None:

@@ -1,5 +1,5 @@
-"""Named points in the simulated disk and network at which a node's process may die and leave something half
-done. The product has no failpoints."""
+"""Defines failpoints: named points in the simulated disk and network at which a node's process may die,
+leaving work half done. The product's own code has no failpoints."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Died(BaseException):
 
 
 class Failpoints:
-    """The armed failpoints of all nodes, and how often each killed a process."""
+    """Tracks the armed failpoints of all nodes, and counts how often each failpoint has killed a process."""
 
     __slots__ = ("_armed", "kill_counts")
 
@@ -40,8 +40,8 @@ class Failpoints:
         self.kill_counts: Counter[str] = Counter()
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:
-        """Kills the node when it passes the point for the ``hits``-th time. Replaces the previous
-        :meth:`arm`."""
+        """Arranges for the node to die when it reaches ``point`` for the ``hits``-th time. Replaces any
+        failpoint that was armed for this node before."""
         self._armed[node] = point, hits
 
     def disarm(self, node: NodeId) -> None:
@@ -49,7 +49,7 @@ class Failpoints:
         self._armed.pop(node, None)
 
     def reach_point(self, node: NodeId, point: str) -> None:
-        """Called when the node reaches the point. Raises Died if it dies there."""
+        """Called when the node reaches ``point``. Raises Died if the node is due to die there."""
         armed = self._armed.get(node)
         if armed is None or armed[0] != point:
             return

@@ -1,45 +1,48 @@
-"""The kinds of faults: what each draws from the seed, and what it does.
+"""Defines the kinds of faults. For each kind, one function picks random parameters and another injects the
+fault.
 
-Processes: ``crash``, ``crash_minority`` and ``crash_all`` lose any suffix of what was not synced. ``freeze``
-acts as SIGSTOP, and ``sleep`` lasts longer. ``failpoint`` ends a process at a point of ``failpoints.py``.
+Processes: ``crash``, ``crash_minority`` and ``crash_all`` kill processes, and may lose their last unsynced
+writes. ``freeze`` acts like SIGSTOP, and ``sleep`` is a longer freeze. ``failpoint`` kills a process at one
+of the points in ``failpoints.py``.
 
 Network:
 
 - ``isolate``, ``split``, ``one_way``: cut off a node, a minority, or one direction of a link
-- ``deaf``: a node receives nothing, or is not heard
-- ``bridge``: two sides, and one node that reaches both
-- ``ring``: each node reaches a majority, and no two the same one
+- ``deaf``: a node receives nothing, or no other node receives its messages
+- ``bridge``: the cluster splits in two, and only one node reaches both sides
+- ``ring``: each node reaches a different majority
 - ``flap``: links are cut and opened again and again; ``clog``: they stall, and then everything arrives
 - ``weather``: delays, losses, duplicates, reordering and broken connections
 
 Disks:
 
-- ``slow_sync``; ``stall_sync``: no sync ends; ``sync_failure``: the node must stop
-- ``refuse``: writes are refused; ``full_disk``: the same for long
-- ``hung_disk``: no sync ends, and soon writes are refused. It outlasts all other faults, and every call must
-  complete meanwhile
+- ``slow_sync``: syncs are slow; ``stall_sync``: syncs hang; ``sync_failure``: a sync fails, stopping the node
+- ``refuse``: writes are refused; ``full_disk``: writes are refused for a long time
+- ``hung_disk``: syncs hang, and soon writes are refused. This fault outlasts all others, and every call must
+  complete while it lasts
 - ``damage``: the node refuses to serve until its disk is repaired
 
-Clocks: ``clock`` runs up to half a percent fast or slow, and ``clock_jump`` goes up to a minute forward. No
-fault changes the wall-clock time, since replicated state does not depend on it.
+Clocks: ``clock`` makes a clock run up to half a percent fast or slow. ``clock_jump`` moves a clock forward by
+up to a minute. No fault changes the wall-clock time, since replicated state does not depend on it.
 
 Clients and leaders:
 
 - ``client``: a client pauses, loses its connections, or dies
 - ``burst``: up to 12 more callers that never pause
-- ``transfer``: a leader transfers its leadership; ``transfer_storm``: again and again
+- ``transfer``: a leader transfers its leadership; ``transfer_storm``: leaders do so repeatedly
 - ``depose``: a leader transfers its leadership, receives nothing more, and does not learn of its successor
 
 Changes of the cluster, which healing does not undo (``operator.py``):
 
 - ``join``, ``leave``: a node joins or leaves; ``lose``: it loses its disk, and another takes its place
-- ``move``: slots move; ``new_group``: a new group gets some; ``merge``: a group gives all away and is removed
-- ``upgrade``: nodes go from an older release to today's, some go back in between, and then the feature level
-  is raised (``releases.py``)
+- ``move``: slots move; ``new_group``: a new group gets slots; ``merge``: a group is emptied and removed
+- ``upgrade``: nodes move from an older release to the current one, with occasional rollbacks, and then the
+  feature level is raised (``releases.py``)
 
-A new kind needs a drawing function, a course, and a line in :data:`KINDS`. A course is a generator: it begins
-the fault and yields the delay until its next step, in milliseconds, or None if it has no further step. It is
-sent True for the next step and False to end. A fault that needs no end just returns.
+A new kind needs a function that draws its parameters, a *course*, and a line in :data:`KINDS`. A course is a
+generator that injects the fault. It then yields the delay until its next step, in milliseconds, or None if it
+has no further step. The simulator sends it True to run the next step, or False to end the fault. A fault that
+needs no end just returns.
 
 A course acts on the cluster only through ``Target`` in ``target.py``.
 """
@@ -67,8 +70,8 @@ class Kind:
 
     draw: Callable[[Random, Nodes], Details]
     course: Callable[[Any, Details], Course]
-    """The generator function that runs the fault. It receives the :class:`Target` (or the subclass whose
-    simulator uses this kind) and the drawn details."""
+    """The generator function that injects the fault. It receives the simulator's :class:`Target` and the
+    parameters that ``draw`` returned."""
     is_usual: bool = True
     """Whether seeds choose this kind by default."""
     in_bare: bool = True
@@ -128,7 +131,7 @@ def _draw_bridge(random: Random, nodes: Nodes) -> Details:
 
 def _draw_ring(random: Random, nodes: Nodes) -> Details:
     """Draws the links to cut so that only neighbours in a ring stay connected. Each node then reaches a
-    majority, and no two nodes the same one. With three nodes, one direction round the ring is cut."""
+    different majority. With three nodes, all links in one direction around the ring are cut."""
     order = random.sample(nodes, len(nodes))
     count = len(order)
     if count == 3:
@@ -205,8 +208,8 @@ def _draw_burst(random: Random, nodes: Nodes) -> Details:
 
 
 def draw_pick(random: Random, nodes: Nodes) -> Details:
-    """Draws a number that later selects the fault's victim, because the candidates are known only when the
-    fault begins."""
+    """Draws a number that later selects the fault's victim. The victim cannot be chosen now, because the
+    candidates are known only when the fault begins."""
     return {"pick": random.randrange(1000)}
 
 
@@ -296,7 +299,7 @@ def _hang(target: Target, details: Details) -> Course:
     disk = target.disks[node]
     full_at = disk.written + details["buffered"]
     is_active = True
-    while is_active:  # The end of another fault may have repaired the disk.
+    while is_active:  # Reapply the fault, because the end of another one may repair the disk.
         disk.set_stalled(True)
         disk.refusing = disk.written >= full_at
         is_active = yield 100
@@ -390,7 +393,8 @@ def _transfer_repeatedly(target: Target, details: Details) -> Course:
 
 
 def _depose(target: Target, details: Details) -> Course:
-    """A leader transfers its leadership and is cut off, so that it does not learn of the new leader."""
+    """Makes a leader transfer its leadership. Then blocks all traffic to the old leader, so that it does not
+    learn of the new leader."""
     node = target.transfer(details["pick"], details["to"])
     if node is None:
         return
@@ -419,12 +423,12 @@ def _make_change_kind(kind: str) -> Kind:
 
 
 MOVES: Final = ("move", "new_group", "merge")
-"""Kinds that only move slots. Nothing fails."""
+"""The fault kinds that only move slots between groups, without making anything fail."""
 CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
-"""The kind in which the cluster starts on an older release and is upgraded to the current one, node by
-node."""
+"""The name of the fault kind that starts the cluster on an older release, and upgrades it node by node to the
+current release."""
 HUNG_DISK: Final = "hung_disk"
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(draw_node, _crash_one),
@@ -458,6 +462,6 @@ KINDS: Final[dict[str, Kind]] = {
     "burst": Kind(_draw_burst, _overload, in_bare=False),
     **{kind: _make_change_kind(kind) for kind in (*CHANGES, UPGRADE)},
 }
-"""All kinds of faults, by name. ``clock_jump`` breaks the assumptions of leases, so it is drawn only for
-workloads that use none."""
+"""All kinds of faults, by name. ``clock_jump`` breaks the assumptions of leases, so it is used only with
+workloads that have no leases."""
 DEFAULT_KINDS: Final = tuple(name for name, kind in KINDS.items() if kind.is_usual)

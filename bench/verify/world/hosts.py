@@ -18,7 +18,7 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 
 class Process(Endpoint[S_contra], Protocol[S_contra]):
-    """One boot of a node."""
+    """One process of a node, from its start until it ends."""
 
     @property
     def syncer(self) -> SimSyncer:
@@ -46,7 +46,7 @@ class Hosts(Target, Generic[S, P]):
             heap, seed.stream("network"), trace, loose=loose, weather=Weather()
         )
         self.events: Final[Counter[str]] = Counter()
-        """How often notable things have happened, for the summary of many runs."""
+        """Counts notable events by name, for the summary that is printed after many runs."""
         self.on_started: Callable[[NodeId], None] = lambda node: None
         self.on_stopped: Callable[[NodeId], None] = lambda node: None
 

@@ -1,6 +1,7 @@
 """The content of a simulated disk: logs, hard states, and state machine rows with their hash.
 
-Batches are applied to these images. :mod:`quorate.bench.verify.world.disk` decides what is durable.
+An :class:`Image` holds this content, and write batches are applied to it.
+:mod:`quorate.bench.verify.world.disk` decides what is durable.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _SUM_MASK: Final = (1 << 64) - 1
 
 
 def hash_row(key: bytes, value: bytes) -> int:
-    """Returns a row's contribution to its group's state hash, which is the sum over all rows modulo 2**64."""
+    """Returns a row's hash. A group's state hash is the sum of its rows' hashes, modulo 2**64."""
     return xxh3_64_intdigest(b"%b\0%b" % (key, value))
 
 
@@ -29,7 +30,7 @@ def scan_rows(
     rows: SortedDict[bytes, bytes], start: bytes, end: bytes | None, *, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
     """Iterates over the rows from ``start`` up to, but not including, ``end`` (None means no upper bound).
-    Most readers stop early, so this takes a few keys at a time, and twice as many each time."""
+    Most readers stop early, so keys are fetched in chunks that start small and double in size."""
     size = 16
     while True:
         keys = list(islice(rows.irange(start, end, (True, False), reverse), size))
@@ -102,7 +103,7 @@ class Rows:
 
 
 class Log:
-    """The stored part of a group's log: the entries after the last one that was compacted."""
+    """The stored part of a group's log. It holds the entries after the last compacted entry."""
 
     __slots__ = ("base", "base_term", "stored")
 
@@ -121,7 +122,8 @@ class Log:
         return Index(self.base + len(self.stored))
 
     def term(self, index: Index) -> Term:
-        """The term of a stored entry, or of the last compacted one; 0 at index 0."""
+        """Returns the term of the entry at ``index``. That entry must be stored, or be the last compacted
+        entry. Returns 0 for index 0."""
         return self.base_term if index == self.base else self.entry(index).term
 
     def entry(self, index: Index) -> Entry:
@@ -129,8 +131,8 @@ class Log:
         return self.stored[self._offset_of(index)]
 
     def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
-        """Entries from ``low`` up to, not including, ``high_exclusive``: at most ``bytes_max``, but at least
-        one."""
+        """Returns the entries from ``low`` up to, but not including, ``high_exclusive``. Stops before their
+        total size exceeds ``bytes_max``, but always returns at least one entry."""
         batch: list[Entry] = []
         size = 0
         for entry in self.stored[self._offset_of(low) : high_exclusive - self.base - 1]:
@@ -141,7 +143,7 @@ class Log:
         return batch
 
     def append(self, entries: Sequence[Entry], last_stored: Index) -> None:
-        """Stores ``entries``, replacing everything from the first one's index on."""
+        """Stores ``entries``. Any existing entries at or after the first new entry's index are discarded."""
         last = self.last_index()
         if last_stored != last:
             raise InvariantViolation(f"the batch takes {last_stored} for the last stored index, it is {last}")

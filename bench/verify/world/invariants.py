@@ -1,16 +1,18 @@
-"""Invariants of consensus, checked after every step for what the step changed.
+"""The consensus invariants. After every simulation step, they are checked for the state that the step
+changed.
 
 Raft's properties (thesis, figure 3.2) are checked inductively. *Log matching*: entries with the same index
 and term must have the same data and follow an entry of the same term. *Leader completeness* and *state
-machine safety*: every index that any replica considers committed is entered in one ledger, and later leaders
-and commits must agree with it. When a vote or an acknowledgement leaves a node, whatever it promises must
-already be durable.
+machine safety*: a shared list, the *ledger*, records every entry that any replica considers committed. Later
+leaders and commits must agree with the ledger. When a vote or an acknowledgement leaves a node, whatever it
+promises must already be durable.
 
-The ledger also has the group's memberships, one after the other. An entry must be durable on a quorum of a
-membership that was in force, and the quorums of two consecutive memberships must overlap. A destroyed replica
-never sends a message again.
+The checks also record the sequence of the group's memberships. A committed entry must be durable on a quorum
+of a membership that was in force, and the quorums of two consecutive memberships must overlap. A destroyed
+replica never sends a message again.
 
-The same holds for NOPaxos, except that a no-op may take the place of an entry that is not committed.
+These invariants also hold for NOPaxos, except that a no-op may take the place of an entry that is not
+committed.
 """
 
 from __future__ import annotations
@@ -47,8 +49,8 @@ _WITHOUT_PROMISE: Final = (
     MessageKind.SUSPECT_REPLY,
 )
 _UNKNOWN_DIGEST: Final = -1
-"""A placeholder digest that matches any entry. It is used for an entry that was compacted before it was known
-whether a no-op had replaced it."""
+"""A placeholder digest that matches any entry. It is used if an entry was compacted before the checks could
+see whether a no-op had replaced the entry."""
 
 
 class _Committed(NamedTuple):
@@ -60,7 +62,7 @@ class _Committed(NamedTuple):
 
 
 class _ObservedState:
-    """The last observed state of one boot of a replica."""
+    """The last observed state of a replica. It is reset when the replica restarts."""
 
     __slots__ = ("applied", "commit", "led_term", "term", "verified")
 
@@ -69,13 +71,13 @@ class _ObservedState:
         self.commit = Index(0)
         self.applied = Index(0)
         self.verified = Index(0)
-        """The index up to which its committed entries were compared with the ledger."""
+        """The index up to which the replica's committed entries have been compared with the ledger."""
         self.led_term = Term(0)
-        """The last term in which the replica was checked as leader."""
+        """The last term in which this replica passed the leader completeness check."""
 
 
 class GroupChecks:
-    """The checks of one group, over all replicas and boots."""
+    """Checks the invariants of one group, across all its replicas and their restarts."""
 
     def __init__(self, group: GroupId, disks: Collection[Disk], initial_members: Membership) -> None:
         self.group = group
@@ -84,19 +86,21 @@ class GroupChecks:
         self.memberships: list[tuple[Index, Membership]] = [(Index(0), initial_members)]
         """The committed memberships in order, each with the index of its entry."""
         self._changes: dict[tuple[Index, Term], Membership] = {}
-        """By index and term: the memberships of all written entries."""
+        """The membership in each membership entry that any replica has written, keyed by the entry's (index,
+        term)."""
         self.ledger: list[_Committed] = []
         """Committed entries; position ``i`` has index ``i + 1``."""
         self.leaders: dict[Term, ReplicaId] = {}
         self._entries: dict[tuple[Index, Term], tuple[int, Term]] = {}
-        """By index and term: the digest of the data, and the term of the preceding entry."""
+        """Maps each written entry's (index, term) to the digest of its data and the term of the preceding
+        entry."""
         self._no_ops: set[tuple[Index, Term]] = set()
         self._votes: dict[tuple[ReplicaId, Term], ReplicaId] = {}
         self._seen: dict[ReplicaId, _ObservedState] = {}
         self._state_hashes: dict[Index, int] = {}
 
     def on_started(self, replica: ReplicaId) -> None:
-        """Forgets the previous boot of a replica that starts from its disk."""
+        """Resets the observed state of a replica that starts from its disk."""
         self._seen[replica] = _ObservedState()
 
     def check_written(self, log: Log, entries: Sequence[Entry]) -> None:
@@ -115,8 +119,8 @@ class GroupChecks:
             previous_term = entry.term
 
     def check_replica(self, replica: Ordering, log: Log, *, settled: bool) -> None:
-        """Checks a replica after a step. ``settled``: no write is refused, so that its log on disk is
-        complete."""
+        """Checks a replica after a step. ``settled`` means that no refused write is pending, so the replica's
+        log on disk is complete."""
         seen = self._seen[replica.id]
         if replica.term < seen.term:
             self.fail(f"replica {replica.id}: term {replica.term} after {seen.term}")
@@ -151,14 +155,14 @@ class GroupChecks:
             if kind == MessageKind.VOTE_REPLY and state.term == term and state.vote != message.receiver:
                 self.fail(f"replica {sender} votes for {message.receiver}, its disk would keep {state}")
         elif kind == MessageKind.APPEND_REPLY and not message.reject and state.term == term:
-            # Only replies of the current term are checked. A reply of an earlier term, held back by a refused
-            # write, describes a log that a later leader may have truncated since, like a reply delayed in the
-            # network.
+            # Only replies of the current term are checked. A refused write can hold back a reply of an
+            # earlier term. Like a reply delayed in the network, that reply describes a log that a later
+            # leader may have truncated since.
             durable_log = durable.log(self.group)
             if durable_log.last_index() < message.index:
                 self.fail(f"replica {sender} acknowledges {message.index}, keeps {durable_log.last_index()}")
             log, index, written_state = live.log(self.group), message.index, live.hard_states.get(self.group)
-            # By a later leader, but not yet durably.
+            # A later leader may have truncated the log in a write that is not yet durable.
             may_be_truncated = written_state is not None and written_state.term > term
             if settled and not may_be_truncated and log.last_index() >= index:
                 written_term = log.term(index) if index > log.base else self.ledger[index - 1].term
@@ -188,8 +192,9 @@ class GroupChecks:
             self.fail(f"leader completeness: {replica.id} leads term {term} without committed entry {index}")
 
     def _backfill_ledger(self, log: Log, known_in: Term) -> None:
-        """Adds the entries that ``log`` has already compacted to the ledger, from the entries seen written.
-        After a period of refused writes, one write can both show entries as committed and compact them."""
+        """Adds to the ledger the entries that ``log`` has already compacted. Reconstructs them from the
+        writes observed earlier. This is needed after a period of refused writes, because a single write can
+        then both commit and compact entries."""
         term, missing = log.term(log.base), []
         for index in range(log.base, len(self.ledger), -1):
             is_unsure = (index, term) in self._no_ops
@@ -213,14 +218,14 @@ class GroupChecks:
             self.memberships.append((index, new_membership))
 
     def _observe_commit(self, replica: Ordering, seen: _ObservedState, log: Log, applied: Index) -> None:
-        """Adds the replica's newly committed entries to the ledger, or compares them with it. ``applied`` is
-        the replica's applied index before this step, which determines the membership that it committed
-        with."""
+        """Adds the replica's newly committed entries to the ledger, or compares them with the ledger if it
+        already has them. ``applied`` is the replica's applied index before this step. It determines the
+        membership under which the replica committed the entries."""
         if log.last_index() < replica.commit:
             self.fail(f"replica {replica.id} calls {replica.commit} committed, wrote {log.last_index()}")
         if log.base > len(self.ledger):
             self._backfill_ledger(log, replica.term)
-        # Compacted entries were verified earlier, on this replica or on the one that sent the snapshot.
+        # Compacted entries were verified earlier, on this replica or on the replica that sent the snapshot.
         for index in range(max(seen.verified, log.base) + 1, replica.commit + 1):
             entry = log.entry(Index(index))
             if index > len(self.ledger):
@@ -256,8 +261,9 @@ class GroupChecks:
         )
 
     def _is_merged(self) -> bool:
-        """Whether the group has given up all its slots, which shows in a member having been destroyed. Only
-        such a group destroys current members, even one that has just acknowledged an entry."""
+        """Whether the group has been merged into other groups, and so has given up all its slots. This is
+        detected by a destroyed current member. Only a merged group destroys current members, and it may
+        destroy a member that has just acknowledged an entry."""
         membership = self.memberships[-1][1]
         members = (*membership.incoming, *membership.outgoing)
         return any(disk.durable.tombstones.get(self.group) in members for disk in self._disks)
@@ -268,22 +274,23 @@ class GroupChecks:
 
 
 class SlotChecks:
-    """Checks over all groups that no two serve a slot, and that epochs and revisions only grow."""
+    """Checks that no two groups serve the same slot, and that each slot's epoch and revision never
+    decrease."""
 
     def __init__(self) -> None:
         self.owners: dict[int, GroupId] = {}
-        """By slot: the group that serves it."""
+        """Maps each slot to the group that serves it."""
         self._served: dict[GroupId, dict[int, int]] = {}
         self._seen_at: dict[GroupId, Index] = {}
-        """By group: the highest applied index at which one of its replicas reported the slots that it
-        serves."""
+        """For each group, the highest applied index at which a replica reported the group's slots."""
         self._epochs: dict[int, tuple[int, GroupId]] = {}
-        """By slot: its last epoch, and the group that had it."""
+        """Maps each slot to its latest epoch and the group that served the slot in that epoch."""
         self._left_at: dict[int, int] = {}
-        """By slot: the revision at which its last owner stopped serving it."""
+        """Maps each slot to the revision at which its previous owner stopped serving it."""
 
     def check_slots(self, group: GroupId, applied: Index, revision: int, served: Mapping[int, int]) -> None:
-        """Checks the slots that a replica serves as of ``applied``. Call it when they may have changed."""
+        """Checks the slots that a replica serves at the index ``applied``. Call this whenever those slots may
+        have changed."""
         if applied < self._seen_at.get(group, Index(0)):
             return  # A lagging replica reports outdated ownership.
         self._seen_at[group] = applied
@@ -317,18 +324,18 @@ class SlotChecks:
 
 
 class SessionChecks:
-    """Checks that a session which ended in a group never returns there, on any replica."""
+    """Checks that once a session has ended in a group, it never reappears on any replica of that group."""
 
     def __init__(self, group: GroupId) -> None:
         self._group = group
         self._seen_alive: dict[int, Index] = {}
-        """By session: the highest applied index at which a replica had it."""
+        """For each session, the highest applied index at which a replica had the session."""
         self._seen_gone: dict[int, Index] = {}
-        """By session: the lowest applied index at which a replica no longer had it."""
+        """For each session, the lowest applied index at which a replica no longer had the session."""
         self._previous_sessions: dict[ReplicaId, frozenset[int]] = {}
 
     def on_started(self, replica: ReplicaId) -> None:
-        """Forgets the previous boot of a replica that starts from its disk."""
+        """Forgets the sessions last seen on a replica, because it is starting from its disk."""
         self._previous_sessions.pop(replica, None)
 
     def check_sessions(self, replica: ReplicaId, applied: Index, alive: Iterable[int]) -> None:

@@ -19,8 +19,9 @@ idle."""
 
 
 class Keeper:
-    """Repeatedly increments ``names`` counters of its own while it holds locks. With ``is_calm`` the run has
-    no faults, so no outcome may be unknown, and every lock must be held to the end."""
+    """Holds locks while it repeatedly increments its own counters. ``names`` is the number of counters.
+    ``is_calm`` means that the run has no faults. In that case every call must have a known outcome, and every
+    lock must be held to the end."""
 
     def __init__(self, client: SimClient, runtime: SimRuntime, names: int, is_calm: bool) -> None:
         self._client: Final = client
@@ -33,8 +34,8 @@ class Keeper:
         self._held: Final[list[Held]] = []
 
     async def run(self, is_over: Callable[[], bool]) -> None:
-        """Acquires the locks, increments counters until ``is_over`` (each at least once), and releases the
-        locks."""
+        """Acquires the locks, and increments every counter once. Then keeps incrementing random counters
+        until ``is_over()`` is true, and releases the locks."""
         runtime, names = self._runtime, len(self._counts)
         await runtime.together(
             [partial(self._acquire_lock, index) for index in range(0, names, COUNTERS_PER_LOCK)]

@@ -1,6 +1,8 @@
-"""Injects faults by a plan, which is drawn beforehand so that it can be kept and shrunk.
+"""Injects faults according to a plan. The plan is generated before the run, so that it can be saved and
+shrunk.
 
-Each seed draws its own mix of kinds and its own pace: some runs have one kind of fault, others all at once.
+Each seed draws its own mix of kinds and its own pace: some runs have one kind of fault, and others have all
+kinds.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from quorate.primitives.wire.ids import NodeId
 
 Plan = tuple[Fault, ...]
 QUIET_MS: Final = (500, 2000)
-"""The range of the delay before the first fault, which lets the cluster form."""
+"""The delay before the first fault is picked from this range. The delay lets the cluster form."""
 
 
 def draw_plan(
@@ -28,8 +30,8 @@ def draw_plan(
     until_ms: int,
     definitions: Mapping[str, Kind] = KINDS,
 ) -> Plan:
-    """Draws faults that begin before ``until_ms``: often of a few of the ``kinds``, sometimes of all.
-    ``definitions`` maps each name to its kind."""
+    """Generates a plan of random faults that begin before ``until_ms``. Most plans use only a few of the
+    ``kinds``, and some use all. ``definitions`` maps each kind's name to its definition."""
     if not kinds:
         return ()
     count = random.choice((1, 2, 3, len(kinds)))

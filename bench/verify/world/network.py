@@ -1,11 +1,11 @@
-"""The network between nodes. It delays and blocks frames, and loses, duplicates and reorders messages that
-may be lost.
+"""Simulates the network between nodes. It can delay and block frames. It can also lose, duplicate and reorder
+those messages whose protocol tolerates loss.
 
-Each pair of nodes has one connection at a time, like the multiplexer's. A node sends one frame for each
-round, and frames arrive in order. Only messages between replicas, for which the ``loose`` function returns
-True, are lost, duplicated or reordered one by one; all others are lost only with their connection. A blocked
-direction holds frames back, as retransmission does. A connection that is blocked for long breaks, and each
-end learns of it at its own time.
+Each pair of nodes has one connection at a time, as with the real multiplexer. A node sends one frame for each
+round, and frames arrive in order. The ``loose`` function returns True for messages between replicas. Only
+these are lost, duplicated or reordered individually. Other messages are lost only when their connection
+breaks. Frames on a blocked direction are held back, as with TCP retransmission. A connection that stays
+blocked too long breaks, and each end notices that after its own random delay.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 CONNECT_RETRY_MS: Final = (20, 250)
 SILENCE_MS: Final = (300, 2500)
-"""The range of the delay after which a blocked connection breaks."""
+"""A blocked connection breaks after a delay that is picked from this range."""
 
 
 class Endpoint(Protocol[S_contra]):
-    """One boot of a node, as the network sees it."""
+    """The interface through which the network talks to one process of a node."""
 
     @property
     def node(self) -> NodeId:
@@ -36,7 +36,7 @@ class Endpoint(Protocol[S_contra]):
 
     @property
     def boot_id(self) -> bytes:
-        """This boot's id."""
+        """The id of this process. It changes with each restart of the node."""
 
     def peer_up(self, node: NodeId, boot_id: bytes) -> None:
         """Called when a connection to a peer is established."""
@@ -59,7 +59,7 @@ class Weather:
     overtake: int = 0
     """The chance that a message between replicas is delayed, so that later ones overtake it."""
     reset: int = 0
-    """The chance that a frame breaks its connection."""
+    """The chance that sending a frame breaks the connection."""
 
 
 class _Direction(Generic[S]):
@@ -183,8 +183,8 @@ class Network(Generic[S]):
         return connection is not None and not connection.broken and len(connection.up) == 2
 
     def _apply_weather(self, sections: Sequence[S]) -> tuple[list[S], list[S]]:
-        """Splits the sections into those sent now, in order, and those sent late. A dropped section is in
-        neither list, and a duplicated one in both."""
+        """Splits a frame's sections into two lists: those that arrive in order, and those that arrive late. A
+        dropped section is in neither list. A duplicated section is in both."""
         weather, random = self.weather, self._random
         if not (weather.drop or weather.double or weather.overtake):
             return list(sections), []

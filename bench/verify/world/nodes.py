@@ -1,7 +1,8 @@
-"""One boot of a node: the real engine on a simulated disk, network and clock.
+"""Simulates one process of a node. It runs the real engine on a simulated disk, network and clock.
 
-The event heap takes the place of the trio driver. Events go into the engine's inbox. A round runs in the same
-millisecond or when the engine asked for it, and its effects are carried out in order.
+The event heap takes the place of the trio driver. Events go into the engine's inbox. The engine runs a round
+in the same millisecond as an event, or at the time that the engine requested. The round's effects are carried
+out in order.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ from quorate.shards.replica.system.levels import Levels
 
 _KIND_OFFSET: Final = SECTION_HEADER_BYTES + 4
 _UNCHECKED: Final = (MessageKind.APPEND,)
-"""Kinds of messages that are not checked when sent, because the leader's durable vote already covers their
-promises."""
+"""The message kinds that skip the durability check when they are sent. They need only the leader's vote to be
+durable, and it already is."""
 
 ROLES: Final = ("follower", "pre-candidate", "candidate", "leader")
 ROUNDS_A_MS_MAX: Final = 2000
@@ -59,7 +60,7 @@ class ClientEnd(Protocol):
 
 
 class Ledgers:
-    """The invariant checks of all groups, over all nodes and boots."""
+    """Holds the invariant checks of all groups, across all nodes and their restarts."""
 
     def __init__(self, disks: Mapping[NodeId, Disk]) -> None:
         self._disks = disks
@@ -68,9 +69,9 @@ class Ledgers:
         self.slots: Final = SlotChecks()
 
     def checks_of(self, group: GroupId, unwritten: Membership | None = None) -> GroupChecks:
-        """Returns the checks of a group, and creates them on first use. They start from the group's initial
-        membership, which is read from a disk. ``unwritten`` is the fallback if no replica is on disk yet
-        because writes are refused."""
+        """Returns the checks of a group, and creates them on first use. New checks need the group's initial
+        membership, which is read from a disk. If writes are refused and no disk has a replica yet,
+        ``unwritten`` is used as the membership instead."""
         if group not in self.groups:
             images = (disk.live for disk in self._disks.values())
             written = (image.replicas[group].membership for image in images if group in image.replicas)
@@ -91,7 +92,7 @@ class Ledgers:
 
 
 class SimNode:
-    """One boot of a node."""
+    """One process of a node, from its start until it ends."""
 
     def __init__(
         self,
@@ -112,8 +113,8 @@ class SimNode:
         died: Callable[[NodeId, str], None],
         releases: Mapping[NodeId, Levels],
     ) -> None:
-        """``failed`` is called after a failed sync, and ``died`` when a failpoint fires. Both must stop the
-        node."""
+        """``failed`` is called after a failed sync, and ``died`` when a failpoint fires. Both callbacks must
+        stop the node."""
         self.node: Final = node
         self.boot_id: Final = seed.stream(f"boot/{node}/{boot}").randbytes(16)
         self.disk: Final = disk
@@ -130,8 +131,8 @@ class SimNode:
         self._trace_name = f"n{node}"
         self._seen: dict[GroupId, ReplicaStatus] = {}
         self._ownership: dict[GroupId, tuple[int, ...]] = {}
-        """By group, the last slot ownership that was checked: the replica id, the version of its owned slots,
-        and the moves that have frozen slots."""
+        """For each group, a fingerprint of the slot ownership that was last checked. It consists of the
+        replica id, the version of the replica's slot table, and the moves that have frozen slots."""
         self._round_at: int | None = None
         self._last_round_at = -1
         self._rounds = 0
@@ -182,7 +183,8 @@ class SimNode:
             self.wake(0)
 
     def run(self, action: Action) -> None:
-        """Runs an action in the process, or keeps it until a frozen process resumes."""
+        """Runs an action in the process. If the process is frozen, queues the action until the process
+        resumes."""
         if self._frozen:
             self._backlog.append(action)
         elif self.alive:

@@ -34,8 +34,8 @@ limit count as undecided."""
 SEEDS_PER_WORKER: Final = 3
 """How many seeds are queued for each worker process."""
 GC_THRESHOLD: Final = 200_000
-"""How many new objects trigger the garbage collector during a run. It is high because a run has many objects,
-and few are garbage."""
+"""The number of new objects that triggers a garbage collection during a run. The threshold is high because a
+run has many objects, and few of them are garbage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class Outcome:
     faults: Counter[str] = field(default_factory=Counter)
     """The number of faults that began, by kind."""
     points: Counter[str] = field(default_factory=Counter)
-    """By failpoint, how often a process died there."""
+    """For each failpoint, how many times a process died there."""
     judged: Counter[str] = field(default_factory=Counter)
     """How many parts of the history got each verdict. A part is an object or a key."""
     violation: str | None = None
@@ -63,11 +63,12 @@ class Outcome:
     tail: tuple[str, ...] = ()
     """The trace's last lines, after a violation."""
     events: Counter[str] = field(default_factory=Counter)
-    """Events of the journal of a database, such as takeovers and copies."""
+    """Counts of notable events in the PostgreSQL journal, such as takeovers and copies of the store."""
 
     @property
     def signature(self) -> str:
-        """The violation without its numbers, to recognise runs that show the same bug."""
+        """The violation's message with its numbers removed. Runs with the same signature probably show the
+        same bug."""
         return re.sub(r"[\d\s'\[\](){}-]+", " ", (self.violation or "").partition("\n")[0])[:60]
 
 
@@ -80,8 +81,8 @@ def play(
     twice: bool = False,
     history: list[str] | None = None,
 ) -> Outcome:
-    """Runs a seed and judges its history. ``twice``: runs it again; a different trace is a violation, too.
-    ``history`` receives the lines of the history."""
+    """Runs a seed and judges its history. If ``twice`` is true, runs the seed again, and counts a different
+    trace as a violation. If ``history`` is given, the lines of the history are appended to it."""
     began = time.perf_counter()
     lines: list[str] = [] if history is None else history
     world = World(number, setting, echo, plan, lines.append)
@@ -183,8 +184,8 @@ def play_many(
 
 
 def _init_worker() -> None:
-    """Prepares a worker process: it ignores interrupts, which its parent handles, and exits when its parent
-    does."""
+    """Prepares a worker process. The worker ignores interrupts, because its parent handles them. It exits
+    when its parent exits."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=_end_with_parent, daemon=True).start()
 

@@ -1,4 +1,5 @@
-"""Seed files: runs with their faults spelled out, to be replayed or shrunk."""
+"""Reads and writes seed files. A seed file lists a run's settings and faults, so that the run can be replayed
+or shrunk."""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ class SeedFile:
     """The content of a seed file."""
 
     product: str
-    """The version of Quorate that ran it. With another version the run may differ."""
+    """The version of Quorate that produced the run. With another version, the run may differ."""
     number: int
     setting: Setting
     plan: Plan | None

@@ -1,4 +1,4 @@
-"""Shrinks a plan of faults that shows a bug, by delta debugging."""
+"""Uses delta debugging to shrink a fault plan that triggers a bug."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ TRIES_MAX: Final = 500
 
 
 def shrink(plan: Plan, fails: Callable[[Plan], bool], *, tries_max: int = TRIES_MAX) -> Plan:
-    """Returns a minimal subset of ``plan`` for which ``fails`` is still true: removing any one more fault
-    makes it false. The result may be larger if ``tries_max`` calls were not enough."""
+    """Returns a minimal subset of ``plan`` for which ``fails`` is still true. Minimal means that removing any
+    further fault makes ``fails`` false. The result may not be minimal if the search stops after ``tries_max``
+    attempts."""
     kept: Sequence[Fault] = plan
     tries, parts = 0, 2
     if not kept or fails(()):

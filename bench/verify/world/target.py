@@ -15,7 +15,8 @@ from quorate.primitives.wire.ids import NodeId
 QUICK_SYNC_MS: Final = (1, 3)
 
 CLOCK_DRIFT_PPM_MAX: Final = 5_000
-"""The largest drift of a clock: far above that of real clocks, and within the safety margin of leases."""
+"""The largest drift of a simulated clock. It is far above the drift of real clocks, but within the safety
+margin of leases."""
 
 Details = Mapping[str, Any]
 """The parameters of a fault: plain values that a seed file can hold."""
@@ -29,7 +30,7 @@ class Fault:
     at_ms: int
     kind: str
     last_ms: int
-    """How long the fault lasts. Some kinds take effect at once and ignore it."""
+    """How long the fault lasts. Instantaneous faults ignore this field."""
     details: Details
 
     def __str__(self) -> str:
@@ -45,10 +46,10 @@ def _format_value(value: Any) -> str:
 
 
 class Target:
-    """The disks and clocks of a cluster's nodes, and everything that a fault can do to the cluster.
+    """Holds the disks and clocks of a cluster's nodes, and defines the operations that faults use.
 
-    Subclasses add the processes and the network. A simulator draws only the kinds of faults whose methods it
-    implements.
+    Subclasses add the processes and the network. Each simulator uses only the fault kinds for which its
+    subclass implements the methods.
     """
 
     up: Mapping[NodeId, object]
@@ -70,9 +71,11 @@ class Target:
         self.failpoints: Final = Failpoints()
         self.boots = 0
         self.disturb_client: Callable[[Details], None] = lambda details: None
-        """Pauses a client, breaks its connections, or kills it. The owner of the clients sets it."""
+        """A callback that pauses a client, breaks its connections, or kills it. The simulator that runs the
+        clients sets this callback."""
         self.burst: Callable[[int, int], None] = lambda clients, length_ms: None
-        """Adds clients that call without pause for a while. The owner of the clients sets it."""
+        """A callback that adds clients which call continuously for a while. The simulator that runs the
+        clients sets this callback."""
         self._crash_random: Final = seed.stream("losses")
 
     def trace_fault(self, what: str) -> None:
@@ -101,11 +104,13 @@ class Target:
         raise NotImplementedError
 
     def block(self, pairs: Pairs) -> None:
-        """Blocks these directions. Connections that stay blocked break after a while."""
+        """Blocks traffic from the first to the second node of each pair. Connections that stay blocked break
+        after a while."""
         raise NotImplementedError
 
     def clog(self, pairs: Pairs) -> None:
-        """Holds everything back in these directions. No connection breaks."""
+        """Holds back traffic from the first to the second node of each pair, without breaking any
+        connection."""
         raise NotImplementedError
 
     def unblock(self, pairs: Pairs) -> None:
@@ -117,7 +122,7 @@ class Target:
         raise NotImplementedError
 
     def set_sync_delay(self, node: NodeId, delay_ms: tuple[int, int]) -> None:
-        """Sets how long syncs of the node take, also after restarts."""
+        """Sets how long the node's syncs take. The setting persists across restarts."""
         raise NotImplementedError
 
     def set_frozen(self, node: NodeId, frozen: bool) -> None:
@@ -131,5 +136,5 @@ class Target:
         raise NotImplementedError
 
     def change(self, kind: str, pick: int) -> None:
-        """Begins a lasting change of nodes, groups or slots. It does nothing unless the cluster has a
+        """Begins a permanent change of nodes, groups or slots. Does nothing unless the cluster has a
         :mod:`quorate.bench.verify.world.operator`."""

@@ -1,7 +1,8 @@
-"""Runs coroutines on the event heap, so that callers use the same handles as on trio, without an event loop.
+"""Runs coroutines on the event heap instead of an event loop. Callers can thus use the same handles as on
+trio.
 
-A coroutine awaits a :class:`Future` until that is resumed. Cancelling it raises :class:`Cancelled` there, and
-it may clean up before it ends.
+A coroutine awaits a :class:`Future` until the future is resumed. Cancelling the coroutine raises
+:class:`Cancelled` at that ``await``, and the coroutine may clean up before it ends.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ class Cancelled(BaseException):
 
 
 class Future:
-    """A future: a task awaits it, and it is resumed with a value or an error. Only the first :meth:`resume`
-    counts, and it may come before the task awaits."""
+    """A result that a task can await. :meth:`resume` supplies a value or an error. Only the first call of
+    :meth:`resume` counts, and it may come before the task awaits."""
 
     __slots__ = ("_error", "_resumed", "_task", "_value")
 
@@ -55,7 +56,7 @@ class Future:
 
 
 class Task(Generic[T]):
-    """A running coroutine. ``ended`` is called once, with the task, when it has a result or an error."""
+    """A running coroutine. When the coroutine returns or raises, ``ended`` is called once with this task."""
 
     __slots__ = ("_awaited", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
 
@@ -115,7 +116,7 @@ class Process(Protocol):
         """Registers a task to be dropped when the process dies."""
 
     def run_batched(self, action: Callable[[], None]) -> None:
-        """Runs an action in the process, and sends all the calls that it makes together."""
+        """Runs an action in the process. All calls that the action makes are sent together."""
 
 
 class SimRuntime:

@@ -19,7 +19,8 @@ from quorate.shards.storage.database.journal import JournalError, JournalState, 
 T = TypeVar("T")
 
 SHORT_READS: Final = 100
-"""The chance, per thousand, that a read returns only a few records, as it does when records are large."""
+"""The chance, per thousand, that a read returns only a few records. Real reads do that when records are
+large."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,13 +32,13 @@ class Quality:
     lost_requests: int = 0
     lost_answers: int = 0
     late: int = 0
-    """The chance that a statement runs after its process has got an error."""
+    """The chance that a statement fails with a connection error, but still runs on the server later."""
 
 
 @dataclass(slots=True)
 class Conditions:
-    """The current faults of the link to the database. Faults of one kind may overlap, so most fields count
-    the active ones."""
+    """The faults that currently affect the link to the database. Faults of the same kind may overlap, so most
+    fields are counts of active faults."""
 
     quality: Quality = Quality()
     outages: int = 0
@@ -46,7 +47,8 @@ class Conditions:
     errors."""
     cuts: Counter[NodeId] = field(default_factory=Counter)
     held: list[Action] = field(default_factory=list)
-    """Requests of processes that are cut off. They arrive when the cut ends."""
+    """The held-back requests of processes that are cut off from the database. They are delivered when the cut
+    ends."""
 
 
 class Owner(Protocol):
@@ -82,7 +84,8 @@ class SimJournal:
         patience_ms: int,
         entered: Callable[[Record], Commit],
     ) -> None:
-        """``patience_ms``: the timeout of a statement. ``entered`` is called for each new row."""
+        """``patience_ms`` is the timeout of a statement. ``entered`` is called for each record that is
+        appended to the journal."""
         self._heap: Final = heap
         self._random: Final = random
         self._server: Final = server
@@ -96,8 +99,8 @@ class SimJournal:
         """The last append that the process knows to have succeeded."""
 
     def give_up(self) -> None:
-        """Fails the statement in progress and all later ones, as when the deadline of ``Connection.hurry``
-        passes."""
+        """Fails the statement in progress and all later statements. This simulates the expiry of the deadline
+        that ``Connection.hurry`` sets."""
         self._has_given_up = True
         self._pending_answer.resume(error=JournalError("no answer before this process stopped"))
 
@@ -171,8 +174,8 @@ class SimJournal:
             self._deliver(partial(answer.resume, result, error))
 
     def _break_connection(self, answer: Future) -> None:
-        """Breaks the connection. Usually the process gets an error at once; otherwise its statement times
-        out."""
+        """Breaks the connection. Usually the process gets an error at once. Sometimes it gets no error, and
+        its statement times out."""
         if self._random.randrange(8):
             self._deliver(lambda: answer.resume(error=JournalError("the connection was reset")))
 

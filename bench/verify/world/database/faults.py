@@ -1,19 +1,21 @@
-"""The kinds of faults of a cluster on a database. ``quorate.bench.verify.world.faults`` explains how to add a
-kind.
+"""Defines the kinds of faults for a cluster that stores its data in PostgreSQL.
+``quorate.bench.verify.world.faults`` explains how to add a kind.
 
 - ``stop``: a process gets TERM
-- ``failpoint``: the writer dies within a message, a copy or a repair, or just after a commit or its takeover
+- ``failpoint``: the writer dies partway through a message, a store copy or a repair, or just after a commit
+  or a takeover
 - ``cut_off``: a process cannot reach the database; its requests arrive when the cut ends
-- ``depose``: the active process is cut off, and new clients come at the takeover
-- ``slow_database``; ``outage``: the database is down
+- ``depose``: the active process is cut off, and new clients connect while a standby takes over
+- ``slow_database``: statements are delayed; ``outage``: the database is down
 - ``lost_statements``: requests and answers are lost, and statements commit after their process got an error
 - ``stall_replica``: commits become visible, are not replicated, and are reported as errors
 - ``dump``: a database dump, which must contain a complete copy of the store
-- ``sync_failover``: loses what was not replicated; ``async_failover``: loses up to 200 records more
+- ``sync_failover``: loses what was not replicated; ``async_failover``: also loses up to 200 replicated
+  records
 
 The other kinds are shared with simulations of Raft clusters. In a run without ``async_failover``, the
-processes have ``--database-failover lossless``. Random failovers never lose a takeover, since that is unsafe;
-``tests/simulation/test_database_scenes.py`` plays that case step by step.
+processes run with ``--database-failover lossless``. Random failovers never lose a takeover record, because
+that is known to be unsafe; ``tests/simulation/test_database_scenes.py`` plays that case step by step.
 """
 
 from __future__ import annotations
@@ -101,8 +103,8 @@ def _cut_off(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _depose(target: DatabaseCluster, details: Details) -> Course:
-    """Cuts the active process off from the database. At about the time of the takeover, new clients dial both
-    nodes."""
+    """Cuts the active process off from the database. At about the time of the takeover, new clients connect
+    to both the old and the new active process."""
     if (node := target.active) is not None:
         cut = _cut_off(target, {"node": node})
         next(cut)
@@ -152,9 +154,9 @@ def _dump(target: DatabaseCluster, details: Details) -> Course:
 
 
 def _fail_over(target: DatabaseCluster, details: Details) -> Course:
-    """Fails the database over. The new primary lacks the unreplicated records, and ``records`` more before
-    them. It keeps the last takeover unless the plan sets ``loses_takeover``, a case that the manual lists as
-    a limitation."""
+    """Simulates a database failover. The new primary lacks the unreplicated records, and also the last
+    ``records`` replicated records. It keeps the last takeover record, unless the plan sets
+    ``loses_takeover``. The manual lists a lost takeover as a limitation."""
     server, is_active = target.server, True
     if details["stall_ms"]:
         target.conditions.stalls += 1

@@ -1,10 +1,11 @@
 """Invariants of the journal and of the caches that are built from it.
 
-- When a node starts, or learns of a sync, its batches are committed in a journal that has every acknowledged
-  record.
-- A new record follows the last one, its ``base`` names a whole copy, and the journal is within its bound.
-- A cache that is newly built from the journal equals the writer's store: rows, notes and identity. So does
-  the cache of each standby.
+- When a node starts, or learns of a sync, its batches are committed. The journal that holds them also has
+  every acknowledged record.
+- A new record directly follows the previous record. Its ``base`` points to a complete copy of the store. The
+  journal stays within its size limit.
+- A cache that is newly built from the journal has the same rows, log-time notes and identity as the writer's
+  store. So does the cache of each standby.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ IMAGES_KEPT: Final = 16
 
 
 class Image:
-    """A snapshot of everything in a cache. Reading it is costly, since a store has a row for each slot, and
-    most images are never compared. So it only opens cursors, which pin the contents."""
+    """A snapshot of everything in a cache. Reading a whole cache is costly, because a store has a row for
+    each slot. Most snapshots are never compared, so the constructor only opens cursors, which pin the
+    contents."""
 
     def __init__(self, cache: Cache) -> None:
         self.store: Final = cache.store
@@ -43,24 +45,25 @@ class Image:
 
     @cached_property
     def tables(self) -> dict[str, dict[bytes, object]]:
-        """The rows of each family, the notes and the identity. The store must still be open."""
+        """The cache's contents by name: the rows of each column family, the log-time notes and the identity.
+        The store must still be open."""
         return {name: dict(rows) for name, rows in self._rows.items()}
 
 
 class Commit(NamedTuple):
-    """The state when a record entered the journal."""
+    """Describes the journal at the moment when a record was appended."""
 
     record: Record
     batches: int
     """How many batches the record's writer has committed in complete messages, up to this record."""
     lacked: Record | None
-    """An acknowledged record that the journal lacked at that time, or None."""
+    """An acknowledged record that was missing from the journal when ``record`` was appended, or None."""
 
 
 class _Sums(NamedTuple):
     batches: int
     copied: int
-    """The bytes of the copy that began last."""
+    """The size in bytes of the most recently started copy of the store."""
     counted: int
     """The bytes of all records, counted as if messages were not split. Otherwise the headers of tiny records
     would inflate the total."""
@@ -68,7 +71,7 @@ class _Sums(NamedTuple):
 
 
 class JournalChecks:
-    """Checks that the journal keeps what nodes rely on, and stays within its bound."""
+    """Checks that the journal keeps the records that nodes rely on, and stays within its size limit."""
 
     def __init__(self, server: Server, turn_bytes: int, events: Counter[str]) -> None:
         self._server: Final = server
@@ -77,10 +80,10 @@ class JournalChecks:
         self.acknowledged: Record | None = None
         """The newest record that a node has treated as durable."""
         self._sums: Final[dict[tuple[int, bytes], _Sums]] = {}
-        """Running totals as of each record's commit, by sequence number and writer."""
+        """The running totals at each record's commit, keyed by the record's (sequence number, writer)."""
         self._copy_bytes = 0
         self._step_bytes = 0
-        """The size of the largest step so far. ``_copy_bytes`` is that of the largest copy."""
+        """The size of the largest encoded step (one change of the store) so far."""
 
     def check_appended(self, record: Record) -> Commit:
         """Checks the journal after ``record`` was appended, and returns the state at that commit."""
@@ -94,9 +97,9 @@ class JournalChecks:
         return Commit(record, self._sums_at(record.seq).batches, lacked)
 
     def check_durable(self, process_name: str, commit: Commit | None, batches: int) -> None:
-        """Checks that what a node treats as durable is in the journal. Called when the node starts, or learns
-        of a sync. ``commit`` is its process's last successful append. ``batches`` is how many batches since
-        the takeover the node now treats as durable."""
+        """Checks that the journal has every batch that a node treats as durable. Called when the node starts,
+        or learns of a sync. ``commit`` is the last successful append of the node's process. ``batches`` is
+        the number of batches that the node now treats as durable, counted from its takeover."""
         if commit is None or commit.batches < batches:
             committed = 0 if commit is None else commit.batches
             raise InvariantViolation(
@@ -117,7 +120,8 @@ class JournalChecks:
             self.acknowledged = record
 
     def history_of(self, *records: Record) -> list[Row] | None:
-        """The rows of the latest primary that had all these records."""
+        """Returns the rows of the most recent primary that had all of ``records``, or None if no primary had
+        them all."""
         histories = (self._server.rows, *reversed(self._server.old_histories))
         return next((rows for rows in histories if all(contains(rows, one) for one in records)), None)
 
@@ -151,7 +155,7 @@ class JournalChecks:
         return _Sums(batches, copied, counted, takeovers)
 
     def _read_last_message(self) -> list[steps.Step]:
-        """The message that ends in the last record."""
+        """Decodes and returns the steps of the message that ends in the journal's last record."""
         rows, last = self._server.rows, self._server.head
         bodies, index = [last.body], len(rows) - 2
         while (record := rows[index].record).writer == last.writer and not record.body.startswith(
@@ -163,8 +167,9 @@ class JournalChecks:
         return steps.decode_message(bodies[::-1], last.seq)
 
     def _check_size(self) -> None:
-        """Checks the journal's size against the bound in the manual: two complete copies with the writes
-        after them, plus one copy in progress. A copy that a takeover interrupted takes space, too."""
+        """Checks the journal's size against the limit that the manual states. The limit allows for two
+        complete copies of the store, the writes after each, and one copy in progress. It also allows for any
+        copy that a takeover interrupted."""
         rows = self._server.rows
         old, new = self._sums_at(rows[-1].first - 1), self._sums_at(len(rows))
         cycles = 2 + new.takeovers - old.takeovers
@@ -178,10 +183,10 @@ class JournalChecks:
 
 
 class CacheChecks:
-    """Compares caches with the writer's store as it was at the same record."""
+    """Compares each cache with a snapshot of the writer's store that was taken at the same journal record."""
 
     def __init__(self, server: Server, caches: CacheProvider, events: Counter[str]) -> None:
-        """``caches``: where to build cold caches."""
+        """``caches`` provides the stores in which fresh caches are built from the journal."""
         self._server: Final = server
         self._caches: Final = caches
         self._events: Final = events
@@ -198,7 +203,8 @@ class CacheChecks:
         self._images = {key: image for key, image in self._images.items() if image.store is not store}
 
     def check_warm(self, process_name: str, follower: Follower) -> bool:
-        """Checks a standby's cache. Returns False if the writer's store at its record is not known."""
+        """Compares a standby's cache with the writer's store. Returns False if that is not possible, because
+        the cache is incomplete or no snapshot exists for the standby's last record."""
         last, cache = follower.last, follower.cache
         if last is None or cache is None or not follower.is_whole:
             return False
@@ -209,8 +215,8 @@ class CacheChecks:
         return expected is not None
 
     def check_cold(self, record: Record, expected: Image) -> bool:
-        """Builds a new cache as a new process would, and checks it. Returns False unless ``record`` is the
-        newest."""
+        """Builds a fresh cache from the journal, as a new process would, and compares it with ``expected``.
+        Returns False, without checking, if ``record`` is not the newest record."""
         head = self._server.head
         if (head.seq, head.writer) != (record.seq, record.writer):
             return False

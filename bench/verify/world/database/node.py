@@ -1,4 +1,5 @@
-"""One run of the node in the active process: the real engine on the real shipping store."""
+"""Runs the node inside the active process, from its start until it stops. Uses the real engine and the real
+``ShippingStore``."""
 
 from __future__ import annotations
 
@@ -37,8 +38,8 @@ class ActiveNode:
         in_process: Callable[[Action], None],
         requested: Callable[[int], None],
     ) -> None:
-        """``in_process`` runs an action unless the process is frozen or dead. ``requested`` gets the round of
-        each request for a sync."""
+        """``in_process`` runs an action unless the process is frozen or dead. ``requested`` is called with
+        the round number whenever the engine requests a sync."""
         self.node: Final = NodeId(1)
         self.levels: Final = OWN_LEVELS
         self.boot_id: Final = random.randbytes(16)

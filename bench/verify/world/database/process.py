@@ -1,4 +1,5 @@
-"""One process: the real roles as a task on the event heap, in place of ``shards/node/on_database.py``."""
+"""Simulates one process. It runs the product's ``Roles`` as a task on the event heap, and so replaces
+``shards/node/on_database.py``."""
 
 from __future__ import annotations
 
@@ -26,15 +27,17 @@ from quorate.shards.storage.store.rocks import RocksStore
 STOP_MS: Final = 1500
 """How long a stopping process waits for the database."""
 STARTS_MS: Final = (*[5] * 6, *[50] * 6, *[300] * 3, 2500)
-"""Upper bounds for a node's startup time. Each start draws one."""
+"""Possible upper bounds for a node's startup time. Each start picks one bound at random."""
 IMAGE_MS: Final = 20
-"""The minimum interval between snapshots of the writer's store, which caches are compared with."""
+"""The minimum interval between snapshots of the writer's store. The checks compare caches with these
+snapshots."""
 COMPARE_MS: Final = 5000
 """The minimum interval between comparisons of a standby's cache with the writer's store. The writer checks a
 newly built cache at this interval, and whenever its node starts."""
 BALLAST_MS: Final = 50
 BALLAST_AT: Final = 4096
-"""The offset of the filler note, past the notes of all groups."""
+"""The offset at which filler data is written into the store's log-time notes. It lies beyond the real notes
+of all groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +53,9 @@ class Shared:
     engine: EngineSettings
     groups: int
     ballast_bytes: int
-    """The active process ships a note of this size every ``BALLAST_MS``. It stands in for large values: even
-    an empty store has 600 KB, which the workloads alone would take minutes to outweigh."""
+    """The size of the filler data that the active process writes every ``BALLAST_MS``. The filler stands in
+    for large values. Even an empty store takes 600 KB, and the workloads alone would need minutes to write
+    that much."""
     entered: Callable[[NodeId, Record], Commit]
     node_started: Callable[[NodeId], None]
     node_stopped: Callable[[NodeId], None]
@@ -101,22 +105,24 @@ class SimProcess:
         self._frozen = False
         self._backlog: list[Action] = []
         self._pause = Future()
-        """The last thing that the roles waited for, other than the database."""
+        """The future for the most recent sleep of the ``roles`` task. Resuming it wakes the task early."""
         self._tenure: object | None = None
-        """A token that identifies the current run of the node, from the request to start it until it has
-        stopped."""
+        """A token that identifies the current run of the node. It is set when the node is asked to start, and
+        cleared when the node has stopped."""
         self._store: ShippingStore | None = None
         self._first_round = 0
-        """The cache's last round at the takeover."""
+        """The number of the last round in the cache when this process took over."""
         self._requested_round: int | None = None
         self._awaits_request = False
         self._image: Image | None = None
-        """A snapshot of the store, from when the roles last collected its steps for the journal."""
+        """A snapshot of the store, taken when ``roles`` last collected the store's changes for the
+        journal."""
         self._image_ms = 0
         self._ballast_ms = 0
         self._role = self.roles.role
         self._failing_ms: tuple[int, int] | None = None
-        """The times of the first and last of the current consecutive errors. None after a success."""
+        """The times of the first and the latest error in the current series of failed statements. None after
+        a success."""
 
     # --- The process --------------------------------------------------------------------------------
 
@@ -125,7 +131,8 @@ class SimProcess:
         self._task.start()
 
     def run(self, action: Action) -> None:
-        """Runs an action in the process, or keeps it until a frozen process resumes."""
+        """Runs an action in the process. If the process is frozen, queues the action until the process
+        resumes."""
         if self.alive and self._frozen:
             self._backlog.append(action)
         elif self.alive:
@@ -314,8 +321,8 @@ class SimProcess:
         self._shared.journal_checks.check_durable(self._trace_name, self._journal.commit, batches)
 
     def _check_written(self, image: Image, *, is_due: bool) -> None:
-        """Remembers ``image`` as the store at the last commit. If ``is_due``, also compares a newly built
-        cache with it."""
+        """Saves ``image`` as the store's content at the last commit. If ``is_due`` is true, also builds a
+        fresh cache and compares it with ``image``."""
         commit, checks = self._journal.commit, self._shared.cache_checks
         if commit is not None:
             checks.save_image(commit.record, image)

@@ -13,16 +13,16 @@ SINCE_RECORDS: Final = 4000
 
 
 class Row(NamedTuple):
-    """A record, with the state of the journal after its commit. So a failover that drops rows also undoes
-    their deletions."""
+    """A record, together with the journal's state just after the record was committed. Because each row
+    carries this state, a failover that drops rows also undoes the deletions that those rows caused."""
 
     record: Record
     written_ms: int
     first: int
     """The sequence number of the oldest record that is not deleted."""
     began: int
-    """The sequence number of the record at which the last copy began, whether or not that copy is
-    complete."""
+    """The sequence number of the record at which the latest copy of the store began. That copy may be
+    incomplete."""
     total: int
     """The bytes of all records so far."""
 
@@ -35,7 +35,7 @@ class _StoredReport(NamedTuple):
 
 
 class Server:
-    """The journal and the reports of one schema."""
+    """A model of one database schema. It holds the journal and the status reports of the processes."""
 
     def __init__(self, heap: Heap) -> None:
         self._heap: Final = heap
@@ -82,8 +82,8 @@ class Server:
         self.rows.append(Row(record, self._heap.now_ms, first, began, total))
 
     def _oldest_needed_seq(self, record: Record) -> int:
-        """Returns the sequence number at which the second-newest complete copy begins. Earlier records can be
-        deleted, which takes PostgreSQL several appends."""
+        """Returns the sequence number at which the second-newest complete copy of the store begins. Earlier
+        records can be deleted. The real database spreads that deletion over several appends."""
         return self.rows[record.base - 2].record.base if record.base > 1 else 0
 
     def since(self, seq: int, count: int = SINCE_RECORDS) -> list[Record]:
@@ -138,5 +138,5 @@ class Server:
 
 
 def contains(rows: Sequence[Row], record: Record) -> bool:
-    """Whether the rows have that record. Then they also have all that came before it."""
+    """Whether ``rows`` contains ``record``. If so, ``rows`` also contains all the records before it."""
     return record.seq <= len(rows) and rows[record.seq - 1].record.writer == record.writer
