@@ -1,7 +1,7 @@
 """Quorate's version. After a change, ``make generated`` copies it to the files that cannot read it.
 
-Code reads it here, not from the installed package's metadata. The metadata would be wrong for an editable
-installation of an earlier commit, and for sources on ``PYTHONPATH``.
+Code reads the version from this module, not from the installed package's metadata. The metadata would be
+wrong for an editable installation of an earlier commit, and for sources on ``PYTHONPATH``.
 """
 
 from __future__ import annotations

@@ -10,5 +10,6 @@ Start with ``records.py``, which encodes commands, queries and answers.
 - ``events.py``, ``position.py``: the kinds of events, and positions in a history
 - ``together.py``, ``transaction_records.py``, ``attempt_records.py``: co-located names, and transactions
 - ``claims.py``: holders and waiters, for operators
-- ``succession.py``, ``takeovers.py``: the ids of a cluster's successor, and of a session that was taken over
+- ``succession.py``, ``takeovers.py``: the id of a cluster that replaces another one, and the id of a session
+  that was taken over
 """

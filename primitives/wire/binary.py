@@ -1,8 +1,8 @@
 """Reads unsigned big-endian numbers from bytes, for the decoders that every call goes through.
 
-Compiled, these functions are a few CPU instructions, whereas a struct allocates a tuple and an object for
-each field. In the interpreter, reading byte by byte is slower, so the 4-byte and 8-byte readers use a struct
-there.
+When compiled by mypyc, these functions take a few CPU instructions, whereas ``struct`` allocates a tuple and
+an object for each field. In the interpreter, reading byte by byte is slower, so the 4-byte and 8-byte readers
+use a struct there.
 
 The caller must check the length first. A read beyond the end raises ``IndexError`` or ``struct.error``.
 """

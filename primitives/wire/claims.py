@@ -18,12 +18,12 @@ class Claim(NamedTuple):
     key: bytes = b""
     """For the lock on a key of a map: the encoded key."""
     number: int = 0
-    """The holder's fencing token, or the sequence number of the waiting command. It distinguishes this claim
-    from a later one of the same session."""
+    """The holder's fencing token, or the sequence number of the waiting command. The number distinguishes
+    this claim from later claims of the same session."""
 
 
 class Release(NamedTuple):
-    """The command that would release a grant, which also identifies that grant."""
+    """Describes the command that would release a grant. The command also serves to identify the grant."""
 
     op: int
     args: list[Any]

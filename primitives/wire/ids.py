@@ -6,13 +6,14 @@ import struct
 from typing import Final, NamedTuple, NewType
 
 GroupId = NewType("GroupId", int)
-"""A Raft group; 0 is the system group. 32 bits, never reused."""
+"""The id of a Raft group. Group 0 is the system group. Ids have 32 bits and are never reused."""
 NodeId = NewType("NodeId", int)
 """The id of a node of the cluster, starting at 1. Group 0 assigns it; 32 bits, never reused."""
 SlotId = NewType("SlotId", int)
 """The id of a hash slot, the unit of placement: 0 to ``SLOTS - 1``."""
 Revision = NewType("Revision", int)
-"""The number of commands that a group has applied, 63 bits. Comparable within a partition."""
+"""A revision: the number of commands that a group has applied. It has 63 bits. Only revisions of the same
+partition can be compared."""
 
 SLOTS: Final = 16384
 SYSTEM_GROUP: Final = GroupId(0)
@@ -23,7 +24,8 @@ _PRIMITIVE_ID_STRUCT: Final = struct.Struct(">HQ")
 
 
 class PrimitiveId(NamedTuple):
-    """A primitive's identity: its name's slot and the revision of its creation."""
+    """The id of a primitive. It consists of the slot that the primitive's name hashes to, and the revision at
+    which the primitive was created."""
 
     slot: SlotId
     revision: Revision
@@ -44,5 +46,5 @@ CATALOG_ID: Final = PrimitiveId(SlotId(0), Revision(0))
 
 
 RESERVE_MARK: Final = b"rsrv"
-"""The suffix of the id of a session that may use a quota's reserve. Every command carries the session id, so
-the mark reaches each leader, even through nodes of older releases."""
+"""A suffix that marks a session id. A session with this mark may use the reserved part of a quota. Every
+command carries the session id, so the mark reaches each leader, even through nodes of older releases."""

@@ -11,8 +11,8 @@ ENCODED_KEY_BYTES_MAX: Final = KEY_BYTES_MAX + 1
 VALUE_BYTES_MAX: Final = 1 << 20
 """The maximum total size of the values in one command."""
 REQUEST_BYTES_MAX: Final = 3 << 19
-"""The maximum size of the body of a transaction or of a command for an etcd key space. Such a body holds keys
-as well as values."""
+"""The maximum body size of a transaction, and of a command for an etcd key space. Such a body holds keys as
+well as values."""
 VALUE_DEPTH_MAX: Final = 16
 INT_MIN: Final = -(1 << 63)
 INT_MAX: Final = (1 << 63) - 1
@@ -44,7 +44,7 @@ ROWS_PER_COMMAND_MAX: Final = 1000
 ANSWERS_STORED_MAX: Final = 32_768
 """The maximum number of unacknowledged answers that a group stores for one session in one slot."""
 LEGACY_ANSWERS_STORED_MAX: Final = 1024
-"""Replaces ``ANSWERS_STORED_MAX`` below feature level 12."""
+"""The limit that applies instead of ``ANSWERS_STORED_MAX`` below feature level 12."""
 SESSIONS_PER_GROUP_MAX: Final = 100_000
 LARGE_BYTES: Final = 8 * 1024
 """A command of at least this size counts as large: a busy leader lets small commands overtake it, and its
@@ -76,5 +76,6 @@ removes it earlier."""
 WATCH_CREDIT_MAX: Final = 1 << 40
 """The largest flow-control credit, in bytes of events, that a client may give a node for a watch."""
 PUT_MANY_MAX: Final = 160
-"""The maximum number of entries that one command may set. An entry touches up to six rows if it replaces an
-expired entry whose row is still stored, and the total must not exceed ``ROWS_PER_COMMAND_MAX``."""
+"""The maximum number of entries that one command may set. Setting an entry touches up to six rows, in the
+case that it replaces an expired entry whose row is still stored. The rows of the whole command must not
+exceed ``ROWS_PER_COMMAND_MAX``."""

@@ -1,9 +1,10 @@
 """Encodes answers that hold several rows, up to a number of rows and bytes.
 
 A *page* starts with one byte, 1 if more rows follow. Each row has the length of its key (2 bytes), the length
-of its content (4 bytes), the key and the content. A *series* answers a query for several keys, in their
-order: for each key the length of its content (4 bytes, ``0xFFFFFFFF`` if there is none) and the content. Both
-may end early at a limit, but hold at least one row if there is one.
+of its content (4 bytes), the key and the content. A *series* answers a query for several keys, in the order
+of the keys. For each key, it has the length of the content (4 bytes, ``0xFFFFFFFF`` if the key is missing)
+and the content. Pages and series may end early at a limit, but they always include the first row, if any row
+exists.
 
 Each page shows the state at one moment. A listing of several pages does not: the node would have to keep a
 snapshot for as long as the client keeps reading.

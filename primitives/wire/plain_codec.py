@@ -26,8 +26,8 @@ class Codec:
         self.encode: Callable[[Any], bytes] = encode_user_value
         """Encodes a value. Raises TypeError or TooLarge."""
         self.encode_normal: Callable[[Any], bytes] = encode_user_value
-        """Encodes a value like ``encode``, but in a normal form. For primitives that store equal values only
-        once."""
+        """Encodes a value like ``encode``, but in a normal form. This is for primitives that must not store
+        two equal values, such as multimaps."""
         self.read: Callable[[bytes], Any] = read_value
         """Decodes a value. Returns an ``Unreadable`` for bytes that are not a valid value of this handle."""
 

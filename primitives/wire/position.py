@@ -1,6 +1,7 @@
 """Positions in the history of a primitive, which programs can store, compare and pass on.
 
-For each partition a position has a *watermark*: the last event that it includes.
+A position has a *watermark* for each partition. The watermark identifies the last event of that partition
+that the position includes.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ EVENT_NUMBER_BITS: Final = 16
 ALL_EVENTS: Final = (1 << EVENT_NUMBER_BITS) - 1
 """The event number that stands for all events of a revision."""
 REVISION_GAP: Final = 1 << 22
-"""How far a group's revision is ahead of the previous owner's when it takes over slots. A client that has not
-learned of the move may build a position from a later revision of the previous owner. The gap keeps that
-position from skipping events of the new owner; see ``GroupSession.seen_revision_for``."""
+"""When a group takes over slots, it sets its revision this far ahead of the previous owner's revision. A
+client that has not learned of the move may still build a position from a later revision of the previous
+owner. Because of the gap, that position cannot skip events of the new owner. See
+``GroupSession.seen_revision_for``."""
 
 _FORMAT_VERSION: Final = 1
 _HEADER: Final = struct.Struct(">B16sHQH")
@@ -45,12 +47,12 @@ def revision_of(mark: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """A place in the history of one primitive. Watches and handles return it.
+    """A place in the history of one primitive. Watches and handles return positions.
 
     Pass it to ``watch(position=...)`` to continue from there, or to ``Causal`` to read state that is at least
     as new. Store it as ``bytes(position)`` or ``str(position)``, and read it back in any process with
-    :meth:`from_bytes` or :meth:`parse`. :meth:`covers` compares two positions; it may be that neither covers
-    the other.
+    :meth:`from_bytes` or :meth:`parse`. :meth:`covers` compares two positions. The order is partial: it is
+    possible that neither position covers the other.
     """
 
     cluster: bytes
@@ -86,7 +88,8 @@ class Position:
         return all(mine >= theirs for mine, theirs in zip(self.marks, other.marks, strict=True))
 
     def merged(self, other: Position) -> Position:
-        """Returns the earliest position that covers both. Raises BadPosition like :meth:`covers`."""
+        """Returns the earliest position that covers both this position and ``other``. Raises BadPosition like
+        :meth:`covers`."""
         self._check_same_primitive(other)
         return Position(self.cluster, self.primitive, tuple(map(max, self.marks, other.marks)))
 

@@ -1,4 +1,5 @@
-"""Recognizes a cluster's successor by its 16-byte id, and chooses the numbers that a successor starts from.
+"""Recognizes a cluster's successor by its 16-byte id, and chooses the numbers from which a successor
+continues. A successor is a cluster that replaces another after a restore or a recovery.
 
 A cluster that was restored from a backup, or recovered from one surviving node, gets a new id, since it may
 lack writes that the previous cluster acknowledged.
@@ -12,8 +13,8 @@ LINEAGE_PREFIX_BYTES: Final = 8
 """A successor cluster keeps this many leading bytes of the previous cluster's id. The remaining bytes count
 up, modulo 2**64."""
 FALLBACK_JUMP_MIN: Final = 1 << 40
-"""How far a successor cluster advances a number at least, such as a revision, if the clock is behind the
-stored numbers. Such a clock may be wrong by years."""
+"""The minimum amount by which a successor cluster advances a number, such as a revision, if the clock is
+behind the stored numbers. The amount is large because such a clock may be wrong by years."""
 
 
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
@@ -31,8 +32,8 @@ def choose_successor_start(last: int, from_clock: int, jump_min: int = FALLBACK_
     Revisions, fencing tokens, generated ids and queue positions all follow this rule, after a restore and
     after a recovery.
 
-    Normally the result is ``from_clock``, the number derived from the clock. A higher number would run ahead
-    of the clock, and the next successor could repeat it. If the clock is behind ``last``, the result is at
-    least ``jump_min`` above ``last``, plus an offset that still varies with the clock.
+    Normally the result is ``from_clock``, the number derived from the clock. A higher result would be ahead
+    of the clock, so a later successor could derive the same numbers again. If the clock is behind ``last``,
+    the result is at least ``jump_min`` above ``last``, plus an offset that still varies with the clock.
     """
     return from_clock if from_clock > last else last + jump_min + (from_clock - last) % jump_min

@@ -1,7 +1,8 @@
-"""The ids of sessions that another node can take over, and a group's answer to TAKE_OVER.
+"""Defines the ids of sessions that another node can take over, and a group's answer to TAKE_OVER.
 
-Such an id has three parts: 10 secret bytes, a mark, and a *generation*. All ids with the same secret bytes
-are a *family*. ``host/clients/takeovers.py`` explains what a takeover does.
+Such an id has three parts: 10 secret bytes, a fixed marker, and a *generation*, which counts the takeover
+attempts. All ids with the same secret bytes are a *family*. ``host/clients/takeovers.py`` explains what a
+takeover does.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ class HeldGrant(NamedTuple):
     op: int
     args: list[Any]
     left_ms: int
-    """The time until the grant expires by itself, as a task with a time limit does; -1 if it never
-    expires."""
+    """The time until the grant expires by itself, or -1 if it never does. An example of a grant that expires
+    is a work queue's task with a timeout."""
 
 
 class SessionSlotState(NamedTuple):
@@ -64,7 +65,8 @@ class SessionSlotState(NamedTuple):
     epoch: int
     incarnation: int
     is_inherited: bool
-    """Whether this row moved here with the slot from another group, and still needs a JOIN."""
+    """Whether this state came to the group when the slot moved here from another group, and the client has
+    not yet claimed it with a JOIN command."""
     last: int
     """The last sequence number that was applied."""
     calls: list[OpenCall]
@@ -77,7 +79,8 @@ class TakeoverResult(NamedTuple):
     number: int
     """The number of the session's registration; 0 if there is none."""
     map_version: int
-    """The newest version of the shard map at which a slot with rows of the session has left the group."""
+    """The version of the shard map in which a slot with state of this session most recently left the
+    group."""
     rows: list[SessionSlotState]
 
 

@@ -1,8 +1,9 @@
 """Co-located names: primitives that have the same co-location key share a slot, so a transaction can change
 them all.
 
-The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. No other name
-has a control character, so no name from before feature level 7 is mistaken for a full name.
+The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. Ordinary names
+cannot contain control characters such as ``SEPARATOR``. So a name that was created before feature level 7 is
+never mistaken for a full name.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from quorate.primitives.wire.limits import NAME_BYTES_MAX
 SEPARATOR: Final = "\x1f"
 """ASCII's unit separator."""
 KEY_TERM: Final = "key of names that lie together"
-"""What error messages call the co-location key."""
+"""The term that error messages use for the co-location key."""
 
 
 def make_full_name(key: str | None, name: str) -> str:

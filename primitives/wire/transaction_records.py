@@ -1,11 +1,12 @@
 """Encodes and decodes transactions: calls to several primitives of one slot, sent as a single command.
 
-The command's body has a *part* for each call: a header, the encoded arguments and the body. Its answer is
-``APPLIED`` and an outcome for each call, or CONDITION with the failure of one call.
+The command's body has a *part* for each call: a header, the encoded arguments and the body. If the
+transaction succeeds, its answer is ``APPLIED`` followed by an outcome for each call. If it fails, the answer
+is CONDITION with the failure of one call.
 
-A part identifies its primitive by the creation revision alone, since the other half of the id is the
-transaction's slot. A partition is not in the slot of its primitive's name, so its parts and their outcomes
-also have a :class:`Partition`.
+A primitive's id consists of a slot and a creation revision. A part normally stores only the revision, because
+the slot is the transaction's slot. But the partitions of a partitioned primitive are in other slots than the
+one in its id. So parts and outcomes for such a primitive also have a :class:`Partition`.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ from quorate.primitives.wire.records import BadRecord, Command, Type
 CALLS_MAX: Final = 64
 """The maximum number of calls in one transaction."""
 NAME_LOOKUP: Final = (1 << 64) - 1
-"""The placeholder for the primitive's creation revision in a call that looks up a name in the slot's
-catalog."""
+"""A special value for ``Part.created``. It marks a call that looks up a name in the slot's catalog, and so
+has no primitive."""
 APPLIED: Final = b"\xff"
-"""The first byte of the answer of a transaction that took effect. No other answer of a catalog begins with
-this byte."""
+"""The first byte of a successful transaction's answer. No other answer from the catalog begins with this
+byte."""
 FAILURE: Final = struct.Struct(">BB")
-"""The header of the answer of a transaction that failed: the index of the failed call, and its code. That
-call's result follows."""
+"""The header of a failed transaction's answer: the index of the call that failed, and that call's code. The
+call's result follows the header."""
 USER_MACHINE_REASON: Final = (
     "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
     "differ, too, and the cluster could not just stop the machine"
@@ -49,14 +50,15 @@ class PartKind:
     COMMAND: Final = 0
     QUERY: Final = 1
     GRANT: Final = 2
-    """A command whose result is released if the client withdraws the transaction."""
+    """A command that acquires something, such as a lock. The grant is released if the client cancels the
+    transaction."""
 
 
 class Partition(NamedTuple):
     """The partition that a call uses."""
 
     home: int
-    """The slot in the id of the partition's primitive, which is the slot of the primitive's name."""
+    """The slot of the primitive's name. That slot is part of the primitive's id."""
     number: int
 
 
@@ -127,8 +129,8 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
 
 
 def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
-    """Decodes the body of a transaction. Unless ``may_mix`` is set, if one call addresses a partition, all
-    calls must address that same partition. Raises BadRecord."""
+    """Decodes the body of a transaction. Raises BadRecord. If one call addresses a partition, all calls must
+    address that same partition, unless ``may_mix`` is true."""
     parts: list[Part] = []
     offset = total_args_bytes = 0
     while offset < len(body):
@@ -232,8 +234,8 @@ def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
 
 
 def find_refusal_reason(operations: Operations, part: Part, earlier_parts: Sequence[Part]) -> str:
-    """Returns the reason why a call cannot follow the calls in ``earlier_parts`` in a transaction, or ``""``
-    if it can. ``operations`` has the operations of the call's type."""
+    """Returns the reason why the call ``part`` is not allowed in a transaction after ``earlier_parts``, or
+    ``""`` if it is allowed. ``operations`` describes the operations of the call's primitive type."""
     if operations.has_class:
         return USER_MACHINE_REASON
     if part.kind == PartKind.QUERY:

@@ -4,10 +4,10 @@ values.
 To read, msgspec converts the stored value to the type. pydantic does that for its own models.
 
 To write, ``_to_stored`` turns the value into lists, dicts and scalars. msgspec's ``to_builtins`` cannot do
-all of that: it fails to sort a set of records, or of mixed types. Neither function knows the declared type.
-So the codec reads its own bytes again, and compares the result with the value, field by field. This one check
-rejects every value that would lose information: a wrong type, the fields of a subclass, an excluded or masked
-field.
+all of that: it fails to sort a set of records, or of mixed types. Neither ``_to_stored`` nor ``to_builtins``
+knows the declared type. So the codec decodes the bytes that it has just encoded, and compares the result with
+the original value, field by field. This one check rejects every value that would lose information: a wrong
+type, the fields of a subclass, an excluded or masked field.
 
 Some equal values can still be told apart: ``Decimal("1.50")`` and ``Decimal("1.5")``, 0.0 and -0.0, or one
 moment in two time zones. They are stored as they are, and comparisons use their *normal* form.
@@ -16,17 +16,17 @@ Details of the stored forms:
 
 - A dataclass or attrs class keeps the order of its fields. A struct keeps its ``rename``, ``tag`` and
   ``array_like``.
-- A pydantic model is its ``model_dump()``, or its JSON form if only that form survives a round trip. Reading
-  accepts names and aliases. A model is read back with all fields set, so ``exclude_unset`` leaves none out. A
-  validator that changes a field each time makes the write fail.
+- A pydantic model is stored as its ``model_dump()``, or in its JSON form if only that form survives a round
+  trip. Reading accepts names and aliases. A model is read back with all fields set, so ``exclude_unset``
+  omits no field. If a validator changes a field each time that it runs, the write fails.
 - A dict keeps its order, which comparisons ignore. Keys such as an int, UUID, date or enum become text. A
   model's fields are sorted by name.
-- A time zone is stored as its offset, so in the repeated hour at the end of daylight saving time, ``==``
-  fails for the same moment. A naive time loses its ``fold``.
+- A time zone is stored as its offset. So a datetime in the repeated hour at the end of daylight saving time
+  is read back as the same moment, but does not compare equal with ``==``. A naive time loses its ``fold``.
 - An equal value of a related type is converted: 1 for a float, or a member of a ``StrEnum`` for a str.
 
-Opening a handle raises TypeError for a type that cannot be stored. A field of such a type fails at the
-first write.
+Opening a handle raises TypeError for a type that cannot be stored. If only a field has such a type, the error
+comes at the first write.
 """
 
 from __future__ import annotations
@@ -75,7 +75,8 @@ _SELF_PARSING_TYPES: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, I
 interfaces, which are subclasses of the address types."""
 _EXACT_CONTEXT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
-"""The normal form of a Decimal has an exponent only if it would need more zeros than this."""
+"""The normal form of a Decimal uses an exponent only if writing the number out would take more zeros than
+this."""
 _PYDANTIC_PACKAGES: Final = ("annotated_types", "pydantic", "pydantic_core")
 _TYPE_PARTS_MAX: Final = 1000
 _MISSING: Final = object()
@@ -83,8 +84,8 @@ _UNSET: Final = msgspec.UNSET
 
 
 class _Form(NamedTuple):
-    """Options for converting a value to its stored form: which differences between equal values are
-    normalized away."""
+    """Options for converting a value to its stored form. They say which differences between equal values are
+    removed."""
 
     is_normal: bool
     """Whether numbers and datetimes are normalized, for example -0.0 to 0.0 and time zones to UTC."""
@@ -132,7 +133,8 @@ class TypedCodec(Codec):
     def _encode_as_json(self, value: Any) -> bytes | None:
         """Encodes a value in pydantic's JSON form, for models whose serializers or validators support only
         that form. Returns None if the value does not survive a round trip in that form either."""
-        # Try without aliases too: a model cannot read a serialization-only alias.
+        # Try with aliases, and then without. A model cannot read a field back if its alias is only for
+        # serialization.
         for by_alias in (True, False):
             with suppress(TypeError, ValueError, RuntimeError):
                 dump = _get_type_adapter(self._kind).dump_python
@@ -146,8 +148,8 @@ class TypedCodec(Codec):
         round_tripped = self._read_back(first_encoding)
         if difference := _describe_difference(value, round_tripped, ()):
             raise TypeError(f"the value cannot be stored with {self._name}: {difference}")
-        # Encode the decoded copy, because it has the declared types: 1.0 where the value has 1 in a float
-        # field.
+        # Encode the decoded copy, because the copy has the declared types. For example, a 1 in a float field
+        # has become 1.0.
         data = encode_value(_to_stored(round_tripped, (), _NORMAL_FORM if normal else _UNCHANGED_FORM))
         if data != first_encoding:
             self._read_back(data)
@@ -166,8 +168,8 @@ class TypedCodec(Codec):
             return Unreadable("the value", data, str(error))
         try:
             return None if value is None and self._or_none else self._convert(value)
-        # A class's own validation may raise anything. An element that was already taken from a queue must not
-        # be lost.
+        # A class's own validation may raise anything. Return an Unreadable instead of raising, so that the
+        # bytes of an element that was already taken from a queue are not lost.
         except Exception as error:
             unreadable = Unreadable(
                 "the value", data, f"it does not fit {self._name}: {_format_error(error)}"
@@ -211,7 +213,7 @@ def get_typed_codec(kind: Any, or_none: bool) -> Codec:
 
 
 def _is_hashable(kind: Any) -> bool:
-    """Returns whether a type is hashable. An ``Annotated`` type is not if its metadata is unhashable."""
+    """Returns whether a type is hashable. An ``Annotated`` type is unhashable if its metadata is."""
     with suppress(TypeError):
         hash(kind)
         return True
@@ -230,7 +232,8 @@ def _make_converter(kind: Any) -> Callable[[Any], Any]:
     try:
         return _make_msgspec_converter(_unwrap_freezegun(kind))
     except TypeError:
-        if _uses_pydantic(kind, in_fields=True):  # Only pydantic can choose from a union of its models.
+        # pydantic is needed to decode a union of pydantic models, because msgspec cannot choose between them.
+        if _uses_pydantic(kind, in_fields=True):
             with suppress(TypeError, RuntimeError):
                 return _make_pydantic_validator(kind)
         raise
@@ -272,8 +275,8 @@ def _is_self_parsing(kind: Any) -> bool:
 
 
 def _unwrap_freezegun(kind: Any) -> Any:
-    """Returns the real ``date`` or ``datetime`` class for one of the subclasses that freezegun substitutes
-    while it stops the clock. Returns other types unchanged."""
+    """Returns the real ``date`` or ``datetime`` class if ``kind`` is freezegun's substitute for it. Returns
+    any other type unchanged."""
     if isinstance(kind, type) and kind.__module__.startswith("freezegun"):
         return next(base for base in kind.__mro__ if base.__module__ == "datetime")
     return kind
@@ -282,7 +285,7 @@ def _unwrap_freezegun(kind: Any) -> Any:
 def _uses_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
     """Returns whether a type contains a pydantic class or constraint. Type aliases are followed."""
     types = [kind] if "pydantic" in sys.modules else []
-    # The list grows during the loop, endlessly for some recursive types.
+    # The list grows during the loop. For some recursive types it would grow forever, so the loop is limited.
     for candidate in islice(types, _TYPE_PARTS_MAX):
         if hasattr(candidate, "__get_pydantic_core_schema__") or hasattr(candidate, "__pydantic_validator__"):
             return True
@@ -464,8 +467,8 @@ def _dump_model(model: Any, form: _Form) -> Any:
 
 
 def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
-    """Sorts the fields of the records in a model's dump by name, but keeps the order of dicts. Release 0.9.0
-    stores models in that form."""
+    """Sorts the fields of each record in ``dump``, a model's dump, by name. Dicts keep their order. This
+    matches the form in which release 0.9.0 stores models."""
     if type(dump) not in (dict, list, tuple):
         return dump
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):

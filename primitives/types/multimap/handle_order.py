@@ -1,4 +1,5 @@
-"""Keeps a client's writes to a multimap in the order in which they begin, although a put may read first."""
+"""Makes a client send its writes to a multimap in the order in which they were called. Without this, a put
+that must read first could be overtaken by a later write."""
 
 from __future__ import annotations
 
@@ -18,8 +19,9 @@ _PENDING_WRITES: Final[dict[tuple[Gathering, str, str], deque[anyio.Event]]] = {
 
 @asynccontextmanager
 async def hold_write_order(port: GatheringPort, ref: Reference) -> AsyncIterator[None]:
-    """Reserves a write's position in the send order. Later writes are held back during the block, and leaving
-    it waits for the earlier ones. Send the write immediately after the block."""
+    """Reserves a write's position in the send order. While the block runs, later writes are held back. On
+    exit, the block waits until all earlier writes have been sent. Send the write immediately after the
+    block."""
     if port.gathering.step is not None:
         yield
         return

@@ -1,12 +1,14 @@
 """The replicated state machine of queues.
 
-An element has an index, which only grows, and a row with the id of the event that offered it; the value is
-that of the event. POLL and TAKE remove the element and answer with it, and the group stores the answer until
-the client has acknowledged it. If the client cancels the call, the element returns to its index. TAKE on an
-empty queue waits in a line (see ``line``). The command that offers an element serves the first waiter; if it
-meets many waiters of ended sessions, a timer continues.
+Each element gets the next index of a growing sequence. An element's value is stored in the event that
+announced the offer, and the element's row holds the id of that event. POLL and TAKE remove the element and
+answer with it, and the group stores the answer until the client has acknowledged it. If the client cancels
+the call, the element returns to its index. TAKE on an empty queue joins a wait queue (see ``WaitQueue``). The
+command that offers an element also delivers it to the first waiter. If the command has to skip many waiters
+of ended sessions, it stops, and a timer continues the delivery.
 
-CLEAR raises the lowest valid index, which hides the elements at once, and removes their rows in slices.
+CLEAR increases the lowest valid index, which hides the elements at once. A timer then removes their rows in
+batches.
 """
 
 from __future__ import annotations
@@ -74,7 +76,7 @@ class QueryOp:
 
 _STATE_TABLE: Final = 0
 _ELEMENTS: Final = 1
-"""Index, 8 bytes → id of the event that has the value."""
+"""The table of elements. It maps an 8-byte index to the id of the event that holds the element's value."""
 _WAIT_QUEUE: Final = WaitQueue(2)
 
 _STATE: Final = struct.Struct(">QQQQQI?")
@@ -92,7 +94,7 @@ class _State(NamedTuple):
     tail: int = 0
     """The next element's index."""
     cleared: int = 0
-    """Elements with lower indexes are cleared."""
+    """The lowest valid index. All elements below it have been cleared."""
     size: int = 0
     served: int = 0
     """The ticket of the last waiter that was taken from the head of the wait queue. A ticket is the revision
@@ -118,8 +120,8 @@ def _save(ctx: Context, state: _State) -> None:
 
 
 def advance_state_row(row: bytes, revision: int) -> bytes:
-    """Returns the queue's state row with its next index advanced, so that indexes are not reused in a cluster
-    that has lost writes and continues at the revision ``revision``."""
+    """Returns the queue's state row with a higher next index. This is for a cluster that has lost writes and
+    continues at ``revision``: the indexes of the lost elements must not be reused."""
     state: _State = tuple.__new__(_State, _STATE.unpack(row))
     return _STATE.pack(*state._replace(tail=min(INT_MAX, choose_successor_start(state.tail, revision))))
 
@@ -158,8 +160,8 @@ def _pop_first(ctx: Context, state: _State) -> tuple[_State, Result]:
 
 
 def _serve_waiters(ctx: Context, state: _State) -> None:
-    """Delivers elements to waiters and saves the state. After ``SLICE_WAITERS`` waiters, a timer
-    continues."""
+    """Delivers elements to waiters and saves the state. Handles at most ``SLICE_WAITERS`` waiters, and arms a
+    timer for the rest."""
     for _ in range(SLICE_WAITERS):
         if not state.size or not state.waiting:
             break
@@ -383,7 +385,8 @@ class QueueMachine(Machine):
         return len(entries) < SLICE_WAITERS
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
-        """Cancels a call: removes its waiter, or puts the element that it was given back at its index."""
+        """Cancels a call. If the call is still waiting, removes it from the wait queue. If it has already
+        received an element, puts that element back at its index."""
         if granted is None:
             if _WAIT_QUEUE.withdraw(ctx, waiter) is not None:
                 state = _load_state(ctx)

@@ -46,8 +46,8 @@ class WriteGrant(ReadGrant):
     __slots__ = ()
 
     async def downgrade(self) -> bool:
-        """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-        Returns False if it was already lost or released.
+        """Turns this write grant into a read grant, so that other readers can acquire the lock too. No writer
+        can acquire it in between. Returns False if the lock was already lost or released.
 
         The token stays the same, and ``check`` still passes. If the call is cancelled, the downgrade
         continues in the background.
@@ -117,15 +117,15 @@ class ReadWriteLock(Handle):
 
     ``async with client.read_write_lock("name").read():`` holds it for a block together with other readers,
     and ``.write()`` holds it exclusively. Requests are served in their order, so a writer waits only for
-    those that came before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade`
+    earlier requests. Readers that come later wait until the writer is done. :meth:`WriteGrant.downgrade`
     turns a writer into a reader.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease: the block is cancelled
-    and SessionLost raised, unless the block raised another error. Leaving the block releases the lock. In a
-    cancelled block that may take up to a second.
+    and SessionLost raised, unless the block raised another error. Leaving the block releases the lock. If the
+    block was cancelled, the release may take up to a second.
 
-    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send it along
-    with each write, and have the resource reject lower tokens than that of the last writer.
+    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send the token
+    with each write, and make the resource reject tokens below the last writer's token.
 
     The lock is not reentrant: a task that holds it for reading and asks to write waits for itself.
 

@@ -94,16 +94,17 @@ class Semaphore(Handle, Acquirer[Permit]):
     if none is free. ``async with await semaphore.acquire(3):`` holds three. Calls are served in their order:
     a call that wants many permits is not overtaken by later calls that want few.
 
-    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Another
-    handle must give the same number or none. :meth:`resize` changes the number later. Handles may then give
-    the first number, the current one or none.
+    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Other
+    handles must pass the same number, or omit ``permits``. :meth:`resize` changes the number later. After
+    that, a handle may pass either the initial number or the current number.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its permits
     become free together: the block is cancelled and SessionLost raised, unless the block raised another
-    error. Leaving the block releases the permits. In a cancelled block that may take up to a second.
+    error. Leaving the block releases the permits. If the block was cancelled, the release may take up to a
+    second.
 
     Each grant has a fencing token, ``permit.token``, higher than all earlier ones. Any task may hold several
-    grants, and only the grant itself releases its permits.
+    grants, and permits can be released only through their grant.
 
     <!-- runnable -->
     ```python
@@ -143,7 +144,8 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     @single_request(WAIT)
     async def acquire(self, permits: int = 1) -> Permit:
-        """Waits until this many permits are free and no earlier call waits for some, and takes them.
+        """Acquires ``permits`` permits. Waits until enough permits are free and all earlier calls have been
+        served.
 
         Raises TooFewPermits if the semaphore has fewer in total, SessionLost if the lease is lost while
         waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
@@ -156,14 +158,14 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     @single_request(WRITE)
     async def try_acquire(self, permits: int = 1) -> Permit | None:
-        """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
-        leaves no grant behind."""
+        """Acquires ``permits`` permits without waiting. Returns None if too few are free, or if other calls
+        are waiting. A cancelled call leaves no grant behind."""
         return await self._take(Op.TRY_ACQUIRE, _check_permits(permits))
 
     async def _call_allowing_resize(self, send_request: Callable[[], Awaitable[T]]) -> T:
-        """Runs ``send_request`` and returns its result. If the semaphore was created with another number of
-        permits than this handle asks for, but has since been resized to that number, retries without the
-        configuration check."""
+        """Runs ``send_request`` and returns its result. The request fails if the semaphore was created with a
+        different number of permits than this handle asks for. If the semaphore has since been resized to the
+        handle's number, this method retries without the configuration check."""
         try:
             return await send_request()
         except ConfigMismatch:
@@ -195,10 +197,11 @@ class Semaphore(Handle, Acquirer[Permit]):
         return Permit(self._port, self._ref, U64.unpack(answer.result)[0], lease, permits)
 
     async def configure(self, *, permits: int) -> None:
-        """Changes the total number of permits like :meth:`resize`, whatever number this handle was opened
-        with.
+        """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
+        handle was opened with.
 
-        Handles that were opened with this number or an earlier one keep working. Needs feature level 13."""
+        Handles that were opened with the new number, or with a previous number, keep working. Needs feature
+        level 13."""
         await self._configure(Op.CONFIGURE, _check_permits(permits))
 
     async def resize(self, permits: int) -> None:

@@ -1,5 +1,5 @@
-"""The replicated state machine of sets. A partition is stored like that of a map whose entries have no
-values; see ``entries``."""
+"""The replicated state machine of sets. A set's partition is stored like a map's partition, except that the
+entries have no values; see ``entries``."""
 
 from __future__ import annotations
 
@@ -75,6 +75,7 @@ def _add(ctx: Context, args: list[Any]) -> Result:
 
 
 def _put(ctx: Context, element: bytes, ttl_ms: int) -> bool:
+    """Adds an element, or renews its time to live. Returns True if the element is new."""
     meta = meta_of(ctx)
     row_key = meta[:8] + element
     row = ctx.table(ENTRIES).get(row_key)

@@ -27,14 +27,15 @@ def _decode_row_key(key: bytes, row: bytes) -> Key:
 
 
 class SortedMap(Map[V]):
-    """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
-    (strs by code point). It has all methods of :class:`Map`, and finds neighbours, ranges and both ends.
+    """A map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are sorted by
+    code point. A sorted map has all methods of :class:`Map`. It can also find a key's neighbours, a range of
+    keys, and the first and last entries.
 
     A sorted map has one partition by default, so that each call sees and changes one consistent state:
     :meth:`first`, :meth:`pop_first` and :meth:`append` are atomic, and cost the same for ten entries and for
     a million. In return, one Raft group carries the whole load. With ``partitions`` (1 to 1,024), given when
     the map is created, keys are spread over many groups by their hash. Calls about one key then scale as in a
-    map, but a call that concerns the order asks each partition separately, and is not atomic.
+    map, but a call that depends on the order of keys asks each partition separately, and is not atomic.
 
     <!-- runnable -->
     ```python
@@ -72,11 +73,11 @@ class SortedMap(Map[V]):
         return await self._find_end_entry(Bounds(), True, read)
 
     async def floor(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
-        """Returns the entry of ``key``, or else the last one before it; None if there is none."""
+        """Returns the entry with the greatest key that is at most ``key``, or None if there is none."""
         return await self._find_end_entry(Bounds.beside(key, below=True, inclusive=True), True, read)
 
     async def ceiling(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
-        """Returns the entry of ``key``, or else the first one after it; None if there is none."""
+        """Returns the entry with the smallest key that is at least ``key``, or None if there is none."""
         return await self._find_end_entry(Bounds.beside(key, below=False, inclusive=True), False, read)
 
     async def lower(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
@@ -99,8 +100,8 @@ class SortedMap(Map[V]):
 
     async def pop_first(self) -> tuple[Key, V] | None:
         """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
-        cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
-        earlier entry may be added meanwhile."""
+        cancelled, or fails without an outcome, may have removed the entry. With several partitions, the call
+        is not atomic: another client may add a smaller key while it runs."""
         row = await pop_end(self._port, self._ref, last=False)
         return None if row is None else self._on_popped(row)
 
@@ -116,13 +117,13 @@ class SortedMap(Map[V]):
     async def append(
         self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False
     ) -> Key:
-        """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
-        ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix are
-        in the order of their calls. Some numbers may be skipped.
+        """Adds an entry with a new key, and returns the key. The key is ``prefix`` followed by a 16-digit
+        number, as in ``job-0000000000000042``. Numbers only grow and are never reused, so the entries with
+        one prefix are sorted in the order in which they were appended. Some numbers may be skipped.
 
-        ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
-        removed again. With several partitions, calls that overlap may become
-        visible in another order."""
+        ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry that it created with
+        ``session`` is removed again. With several partitions, the entries of concurrent calls may become
+        visible in a different order than their numbers."""
         lifetime_args = [*encode_lifetime(ttl, session)]
         key = await append(
             self._port, self._ref, prefix, lifetime_args, self._codec.encode(value), deferred=session
@@ -142,12 +143,12 @@ class SortedMap(Map[V]):
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. A
-        bound of None leaves that side open. ``limit`` is the most entries to return. ``reverse`` begins with
-        the last one.
+        bound of None leaves that side open. ``limit`` is the maximum number of entries to return. ``reverse``
+        iterates from the last entry backwards.
 
-        Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
-        them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
-        map is deleted meanwhile."""
+        Entries are read in pages of up to 1,000 entries and 256 KiB, and each page is read atomically.
+        :meth:`pages` yields the pages with their positions. An entry that exists during the whole iteration
+        is yielded exactly once. Raises Deleted if the map is deleted meanwhile."""
         return Items(self._iter_pages(self._decode_item, Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
@@ -158,8 +159,8 @@ class SortedMap(Map[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[tuple[Key, V]]:
-        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
-        :meth:`range`."""
+        """Iterates like :meth:`range` over the entries whose keys begin with ``prefix``. Only keys of the
+        same type as ``prefix``, str or bytes, match."""
         return Items(self._iter_pages(self._decode_item, Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
@@ -172,9 +173,9 @@ class SortedMap(Map[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[tuple[Key, V]]]:
-        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
-        ``position`` at which it shows the map: all changes of every partition up to there, and no later one.
-        An empty range has one page."""
+        """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``. The
+        page reflects all changes of every partition up to that position, and no later change. An empty range
+        has one page."""
         bounds = Bounds.from_options(start, end, prefix)
         return self._iter_pages(self._decode_item, bounds, limit, reverse, read)
 
@@ -200,8 +201,8 @@ class SortedMap(Map[V]):
         prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
     ) -> int:
-        """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-        of :meth:`range`; :meth:`size` counts all entries without reading any."""
+        """Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+        as :meth:`range` does. To count all entries without reading them, use :meth:`size`."""
         bounds = Bounds.from_options(start, end, prefix)
         if (step := self._port.gathering.step) is not None:
             return await count_as_step(self._port, self._ref, bounds, step)

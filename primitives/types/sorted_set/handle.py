@@ -29,8 +29,9 @@ def _decode_element(key: bytes, row: bytes) -> Key:
 
 
 class SortedSet(Set):
-    """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-    point). It has all methods of :class:`Set`, and finds neighbours, ranges and both ends.
+    """A set whose elements are sorted. Ints come first, then bytes, then strs. Strs are sorted by code point.
+    A sorted set has all methods of :class:`Set`. It can also find an element's neighbours, a range of
+    elements, and the first and last elements.
 
     Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
     state. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
@@ -69,11 +70,11 @@ class SortedSet(Set):
         return await self._find_end_element(Bounds(), True, read)
 
     async def floor(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
-        """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
+        """Returns the greatest element that is at most ``element``, or None if there is none."""
         return await self._find_end_element(Bounds.beside(element, below=True, inclusive=True), True, read)
 
     async def ceiling(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
-        """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
+        """Returns the smallest element that is at least ``element``, or None if there is none."""
         return await self._find_end_element(Bounds.beside(element, below=False, inclusive=True), False, read)
 
     async def lower(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
@@ -91,8 +92,8 @@ class SortedSet(Set):
 
     async def pop_first(self) -> Key | None:
         """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
-        fails without an outcome, may have removed the element. With several partitions, an earlier element
-        may be added meanwhile."""
+        fails without an outcome, may have removed the element. With several partitions, the call is not
+        atomic: another client may add a smaller element while it runs."""
         row = await pop_end(self._port, self._ref, last=False)
         return None if row is None else _decode_element(*row)
 
@@ -102,8 +103,8 @@ class SortedSet(Set):
         return None if row is None else _decode_element(*row)
 
     async def append(self, prefix: str | bytes, *, ttl: Duration | None = None) -> Key:
-        """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
-        never used again; see :meth:`SortedMap.append`."""
+        """Adds a new element and returns it. The element is ``prefix`` followed by a 16-digit number. Numbers
+        only grow and are never reused; see :meth:`SortedMap.append`."""
         key = await append(self._port, self._ref, prefix, [to_ttl_ms(ttl)])
         return decode_key(key)
 
@@ -117,12 +118,12 @@ class SortedSet(Set):
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. A bound
-        of None leaves that side open. ``limit`` is the most elements to return. ``reverse`` begins with the
-        last one.
+        of None leaves that side open. ``limit`` is the maximum number of elements to return. ``reverse``
+        iterates from the last element backwards.
 
-        Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
-        positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
-        meanwhile."""
+        Elements are read in pages of up to 1,000, and each page is read atomically. :meth:`pages` yields the
+        pages with their positions. An element that exists during the whole iteration is yielded exactly once.
+        Raises Deleted if the set is deleted meanwhile."""
         return Items(self._iter_pages(Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
@@ -133,7 +134,8 @@ class SortedSet(Set):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Key]:
-        """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
+        """Iterates like :meth:`range` over the elements that begin with ``prefix``. Only elements of the same
+        type as ``prefix``, str or bytes, match."""
         return Items(self._iter_pages(Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
@@ -146,9 +148,9 @@ class SortedSet(Set):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[Key]]:
-        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
-        ``position`` at which it shows the set: all changes of every partition up to there, and no later one.
-        An empty range has one page."""
+        """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``. The
+        page reflects all changes of every partition up to that position, and no later change. An empty range
+        has one page."""
         return self._iter_pages(Bounds.from_options(start, end, prefix), limit, reverse, read)
 
     def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
@@ -163,8 +165,8 @@ class SortedSet(Set):
         prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
     ) -> int:
-        """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-        :meth:`range`; :meth:`size` counts all elements without reading any."""
+        """Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+        pages as :meth:`range` does. To count all elements without reading them, use :meth:`size`."""
         if (step := self._port.gathering.step) is not None:
             return await count_as_step(self._port, self._ref, Bounds.from_options(start, end, prefix), step)
         pages = self.pages(start, end, prefix=prefix, read=read)

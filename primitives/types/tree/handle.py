@@ -38,7 +38,7 @@ from quorate.primitives.wire.unreadable import Unreadable
 
 
 class NoParent(QuorateError):
-    """A node of a tree cannot be created, because its parent does not exist or ends with a session."""
+    """A node of a tree cannot be created, because its parent does not exist or is bound to a session."""
 
     retry = Retry.SAFE
 
@@ -85,16 +85,16 @@ def _make_event_shape(codec: Codec) -> EventShape:
 class Tree(WatchedHandle, Generic[V]):
     """Nodes by path, such as ``/config/db``, each with a value and any number of children.
 
-    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
-    slashes and zero bytes, but not ``.`` and ``..``. The top, ``/``, always exists and has no value. Values
-    are those of a map.
+    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text without
+    slashes or zero bytes, except ``.`` and ``..``. The root, ``/``, always exists and has no value. A tree
+    accepts the same values as a map.
 
-    A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
-    has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
-    ZooKeeper build locks and elections from these two options; Quorate has dedicated types for both.
+    A node made with ``session=True`` lives as long as this client's session, and cannot have children. With
+    ``sequential=True`` the cluster adds a new number to the name. Programs written for ZooKeeper build locks
+    and elections from these two options; Quorate has dedicated types for both.
 
-    The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
-    depth.
+    The whole tree is in one Raft group, so calls take effect one after the other. The cost of a call does not
+    depend on the node's depth.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -151,10 +151,10 @@ class Tree(WatchedHandle, Generic[V]):
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
-        - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
-          NoParent is raised if the node above does not exist.
-        - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
-          lost meanwhile. If it is cancelled, the node is removed again.
+        - ``recursive`` also creates missing ancestors, with the value None. Otherwise NoParent is raised if
+          the parent does not exist.
+        - ``session``: the node is removed when this client's session ends. The call raises SessionLost if the
+          lease is lost meanwhile. If the call is cancelled, the node is removed again.
         - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
           grow in a tree, and are never used again; some may be skipped."""
         flags = Flag.RECURSIVE * recursive | Flag.SESSION * session | Flag.SEQUENTIAL * sequential
@@ -186,11 +186,11 @@ class Tree(WatchedHandle, Generic[V]):
         return None
 
     async def put(self, path: str, value: V, *, recursive: bool = False) -> int:
-        """Sets the value of a node, or creates the node with it, and returns the value's revision.
-        ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
+        """Sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+        ``recursive`` is as for :meth:`create`. An existing node that is bound to a session stays bound to it.
 
-        The change is atomic. A new node takes a second request: the first one finds that there is
-        nothing to set. If other clients remove and create the node in between, the call starts over."""
+        The change is atomic. Creating a node takes two requests: the call first tries to set the node, and
+        then creates it. If another client creates the node in between, the call starts over."""
         refuse_in_transaction(self._port, "it tries two commands: use create() or set()")
         while True:
             revision = await self.set(path, value)
@@ -235,20 +235,22 @@ class Tree(WatchedHandle, Generic[V]):
 
     @single_request(WRITE)
     async def set(self, path: str, value: V, *, revision: int | None = None) -> int | None:
-        """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
-        value still has it. Returns None if nothing was changed. The node's session stays."""
+        """Sets the value of an existing node and returns its new revision. If ``revision`` is given, the
+        value is set only if it still has that revision. Returns None if nothing was changed. A node that is
+        bound to a session stays bound to it."""
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [_encode_node_path(path), flags, expected]
         answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         return answer.revision if answer.code == Code.OK else None
 
     async def remove(self, path: str, *, recursive: bool = False, revision: int | None = None) -> bool:
-        """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
+        """Removes a node, and returns whether it did. If ``revision`` is given, the node is removed only if
+        its value still has that revision.
 
-        ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no
-        node is ever without its parent. If the call fails or is cancelled then, some may have been
-        removed."""
+        ``recursive`` also removes all descendants. Without it, HasChildren is raised if the node has
+        children. Up to 150 nodes disappear atomically; a larger subtree is removed in batches, children
+        first, so that no node is ever without its parent. If the removal of a large subtree fails or is
+        cancelled, some nodes may have been removed."""
         encoded_path = _encode_node_path(path)
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [encoded_path, flags | Flag.RECURSIVE * recursive, expected]
@@ -266,8 +268,8 @@ class Tree(WatchedHandle, Generic[V]):
         return True
 
     def children(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[str]:
-        """Iterates over the names of the nodes right below ``path``, in order, with ``async for``. Each page
-        of up to 1,000 is read atomically. There are none if the node does not exist."""
+        """Iterates over the names of the direct children of ``path``, in order, with ``async for``. Each page
+        of up to 1,000 names is read atomically. Yields nothing if the node does not exist."""
         return PartitionScan(
             self._port,
             self._ref,
@@ -315,8 +317,8 @@ class Tree(WatchedHandle, Generic[V]):
         progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
-        """Watches a node and all nodes below it; see :class:`~quorate.Watch`. The path is
-        the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
+        """Watches a node and all nodes below it; see :class:`~quorate.Watch`. An event's key is the path of
+        the changed node. Each removed node has an event of its own, except when the whole tree is cleared.
 
         ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`."""

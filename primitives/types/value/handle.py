@@ -48,12 +48,12 @@ class Value(PinnedHandle[V]):
     of keys does not matter. A value that is unset reads as None.
 
     Other clients may store bytes that are not a valid value. :meth:`get` and :meth:`get_and_set` then raise
-    ``quorate.Unreadable``. :meth:`entry` and watches return it in place of the value. It can be set again
-    and unset like any other.
+    ``quorate.Unreadable``. :meth:`entry` and watches return an ``Unreadable`` in place of the value. An
+    unreadable value can be set again or unset like any other value.
 
-    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: a value never
-    expires early, but may be seen a little longer. That time stands still while the cluster is down. Setting
-    it again without ``ttl`` makes it permanent.
+    ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. A value
+    never expires early, but may stay visible a little longer. That clock stands still while the cluster is
+    down. Setting the value again without ``ttl`` makes it permanent.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -112,9 +112,9 @@ class Value(PinnedHandle[V]):
     async def check(self, *, revision: int) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
 
-        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
-        steps conditional on a value that was only read. It changes nothing, causes no event, and needs only
-        the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
+        depend on a value that the transaction does not write. The check changes nothing, causes no event, and
+        needs only the right to read. Needs feature level 15.
         """
         answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
         return revision == 0 if answer is None else answer.code == Code.OK
@@ -158,11 +158,13 @@ class Value(PinnedHandle[V]):
         return await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
 
     async def compare_and_set(self, old: V | None, new: V, *, ttl: Duration | None = None) -> bool:
-        """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
-        Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
+        """Sets the value to ``new`` if the current value is ``old``. Returns whether it did. If ``old`` is
+        None, an unset value matches too. The two encoded values together may have at most 1 MiB. To compare
+        by revision, see :meth:`replace`.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-        differ from the encoding of ``old``, the call can take two more round trips."""
+        An equal value matches even if it is stored in another form, such as a dict with its keys in another
+        order. If the stored bytes differ from the encoding of ``old``, the call can take two more round
+        trips."""
         sought, body = SoughtValue(PLAIN if old is None else self._codec, old), self._codec.encode(new)
         size = len(sought.encoded) + len(body)
         if size > VALUE_BYTES_MAX:
@@ -210,7 +212,8 @@ class Value(PinnedHandle[V]):
 
     @single_request(WRITE)
     async def unset(self, *, revision: int | None = None) -> bool:
-        """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
+        """Unsets the value, and returns whether it did. If ``revision`` is given, the value is unset only if
+        it still has that revision."""
         expected_revision = 0 if revision is None else check_revision(revision)
         args = [0 if revision is None else Flag.IF_REVISION, expected_revision]
         return (await self._port.command(self._ref, Op.UNSET, args)).code == Code.OK

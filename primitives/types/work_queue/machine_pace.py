@@ -1,7 +1,8 @@
 """The limits of a work queue on how fast its tasks start, and on how many run at once.
 
-The rate follows the generic cell rate algorithm: each task that starts moves a moment, ``paid_until``, one
-interval into the future. A task may start while that moment is less than ``burst`` intervals ahead.
+The rate follows the generic cell rate algorithm: the queue keeps a timestamp, ``paid_until``, and each task
+that starts advances it by one interval. A task may start while that timestamp is less than ``burst``
+intervals ahead of the current time.
 """
 
 from __future__ import annotations
@@ -12,10 +13,10 @@ from typing import Final, NamedTuple
 from quorate.primitives.wire.limits import INT_MAX
 
 RATE_MAX: Final = 1_000_000_000
-"""The highest rate, burst and number of running tasks."""
+"""The highest value that may be set for ``rate``, ``burst`` or ``running``."""
 NO_TIMER: Final = bytes(16)
 LIMITS: Final = struct.Struct(">QQQq")
-"""The limits in an answer: the first four fields of :class:`Pace`."""
+"""The layout of the answer to the LIMITS query: the first four fields of :class:`Pace`."""
 _PACE: Final = struct.Struct(">QQQqQQ16s")
 _NS_PER_MS: Final = 1_000_000
 """Nanoseconds per millisecond. Intervals are computed in nanoseconds, so that rounding them up does not
@@ -23,7 +24,7 @@ noticeably lower a rate."""
 
 
 class Pace(NamedTuple):
-    """The limits of a queue, and how much of its rate is used up."""
+    """A work queue's limits, together with the state of its rate limiter."""
 
     rate: int = 0
     """The most tasks that start in ``per_ms``, or 0 for no limit."""
@@ -34,8 +35,8 @@ class Pace(NamedTuple):
     """The most tasks that may be assigned at once, or a negative number for no limit."""
     paid_until_ms: int = 0
     paid_rest_ns: int = 0
-    """The log time up to which the rate is used up, split into milliseconds and remaining nanoseconds,
-    because the total in nanoseconds would not fit into 64 bits."""
+    """The log time until which earlier task starts have used up the rate. It is split into milliseconds and
+    remaining nanoseconds, because the total in nanoseconds would not fit into 64 bits."""
     timer: bytes = NO_TIMER
     """The handle of the timer that serves waiting workers when the rate permits the next task."""
 
@@ -46,7 +47,7 @@ def decode_pace(data: bytes) -> Pace:
 
 
 def encode_pace(pace: Pace) -> bytes:
-    """Encodes the limits; a queue without any stores nothing."""
+    """Encodes ``pace``. Returns empty bytes if the queue has no limits."""
     return _PACE.pack(*pace) if pace.rate or pace.running >= 0 else b""
 
 
@@ -72,7 +73,7 @@ def count_allowed_starts(pace: Pace, now_ms: int, assigned: int) -> int:
 
 
 def record_starts(pace: Pace, now_ms: int, count: int) -> Pace:
-    """Returns ``pace`` with the start of ``count`` tasks charged to its rate."""
+    """Returns a copy of ``pace`` in which the start of ``count`` tasks is counted against the rate limit."""
     if not pace.rate:
         return pace
     ahead_ms, rest_ns = divmod(_ahead_ns(pace, now_ms) + count * _interval_ns(pace), _NS_PER_MS)
