@@ -1,7 +1,7 @@
 """The node's log. It goes to structlog, as the program has configured it.
 
-A node may run inside a program that does not use structlog, whose default prints every event to standard
-output. For such a program the node only writes warnings, to standard error.
+A node may run inside a program that has not configured structlog. By default, structlog would then print
+every event to standard output. So in such a program the node writes only warnings, to standard error.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ class _Log:
             write_line(sys.stderr, redact_secrets(f"quorate: {event}{field_text}"), WARNING)
 
     def error(self, event: str, traceback: str = "") -> None:
-        """Logs a problem that an operator must solve. ``traceback``: the stack trace, if the cause is a
-        bug."""
+        """Logs a problem that an operator must solve. If the cause is a bug, ``traceback`` is its stack
+        trace."""
         if structlog.is_configured():
             _log(self._structlog.error, event, {"traceback": traceback} if traceback else {})
         else:

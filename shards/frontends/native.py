@@ -3,8 +3,8 @@
 If a client breaks the protocol, its own connection is closed, and nothing else is affected.
 
 A connection has no task of its own, since that would cost more than all the rest: the node's poller invokes a
-callback when data arrives. A task runs only while it has to wait for something else: the gate, or a client
-that does not read.
+callback when data arrives. A task is started only when the connection must wait: for the gate's decision, or
+for a client that does not read.
 """
 
 from __future__ import annotations
@@ -57,19 +57,20 @@ from quorate.shards.runtime.process.faults import ErrorBoundary, run_contained
 from quorate.shards.runtime.process.listeners import Listeners
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
-"""If a client leaves more answers than this unread, its connection is closed."""
+"""If a client leaves more than this many bytes of answers unread, its connection is closed."""
 DISMISS_BATCH_SIZE: Final = 100
 DISMISS_PAUSE_S: Final = 0.1
 DISMISS_S: Final = 15.0
-"""A stopping node closes 1,000 client connections a second. After this time it closes all remaining ones at
-once, since the deployment files allow only 25 or 30 seconds for stopping."""
+"""The timeout for disconnecting clients gradually. A stopping node closes 1,000 client connections a second.
+After this timeout it closes all remaining connections at once, since the deployment files allow only 25 or 30
+seconds for stopping."""
 _SMALL_BYTES: Final = 4096
 """Answers up to this size skip the congestion check when they are sent. They pile up only as fast as requests
 arrive, and the node stops reading the requests of a congested client."""
 _ERROR_CONTEXT: Final = "a client's connection"
 _STOPPING: Final = "the node is stopping"
 _DENIAL_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "unavailable"}
-"""The protocol's code for each denial that is not ``DENIED``."""
+"""The protocol's error code for each cause of a denial. Causes that are not listed get ``DENIED``."""
 
 
 class Inbox(Protocol):
@@ -80,16 +81,17 @@ class Inbox(Protocol):
         """The shard map; None before the cluster has formed."""
 
     def client_opened(self, connection: int, caller: Caller) -> None:
-        """A client's handshake is complete."""
+        """Reports that a client has completed its handshake."""
 
     def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
-        """A frame of a client arrived."""
+        """Passes on a frame that has arrived from a client."""
 
     def client_congested(self, connection: int, is_congested: bool) -> None:
-        """A client's connection has become congested with unread answers, or is no longer congested."""
+        """Reports that a client's connection has become congested with unread answers, or is no longer
+        congested."""
 
     def client_closed(self, connection: int) -> None:
-        """A client's connection is closed."""
+        """Reports that a client's connection has closed."""
 
 
 class _Client:
@@ -117,7 +119,7 @@ class _Client:
         self.name = ""
         """The name that the client has given."""
         self.caller = visit.shown
-        """The caller, as the gate has identified it once the handshake is over."""
+        """The client's identity. After the handshake, this is the caller that the gate has authenticated."""
         self.is_congested = False
         """Whether a task is waiting for the client to read its answers. Meanwhile the engine holds back the
         client's read requests."""
@@ -147,8 +149,8 @@ class ClientServer:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
         writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
         protocol versions and features that the node offers. ``refusal`` returns why a client is temporarily
-        refused, or an empty string to serve it. ``is_peer`` says whether another node is connected from a
-        host."""
+        refused, or an empty string to serve it. ``is_peer`` takes a host, and returns whether another node of
+        the cluster is connected from that host."""
         self._engine: Final = engine
         self.door: Final = door
         self._node: Final = node
@@ -183,8 +185,9 @@ class ClientServer:
     # --- For the engine's driver: never blocks ------------------------------------------------------
 
     def send(self, connection: int, frames: Sequence[bytes]) -> None:
-        """Sends whole frames. Drops them if the connection is closed or REFUSED was sent: requests from
-        before the client's mistake may be answered after it."""
+        """Sends whole frames to a client. The frames are dropped if the connection is closed, or if the
+        client was already sent REFUSED. That can happen because the engine may still answer requests that
+        arrived before the refusal."""
         client = self._clients.get(connection)
         if client is not None:
             try:
@@ -211,8 +214,8 @@ class ClientServer:
     async def run(
         self, listeners: Listeners, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be
-        none: :meth:`connect` works without them, once ``task_status`` is started."""
+        """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. ``listeners``
+        may be empty. :meth:`connect` needs no listener, and works once ``task_status`` is started."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             task_status.started()
@@ -230,7 +233,8 @@ class ClientServer:
         """Disconnects the clients in batches before the node stops, so that they move to other nodes
         gradually. Meanwhile the remaining clients are served, and new connections are refused.
 
-        Thousands of clients that reconnect at once wait for one another, and their leases run out meanwhile.
+        If thousands of clients reconnected at once, they would delay one another, and their leases could
+        expire.
         """
         remaining = list(self._open_clients.values())
         with trio.move_on_after(DISMISS_S):
@@ -396,8 +400,8 @@ class ClientServer:
         """Authenticates a HELLO and answers it. Returns False if the gate cannot decide at once; a task then
         waits for the decision and answers."""
         visit, gate = client.visit, self.door.gate
-        # Without TLS the peer port also trusts every host, so coming from a peer's host is the only proof
-        # available that the caller is a node.
+        # Without TLS, the only available proof that the caller is a node is that it comes from a peer's host.
+        # That is enough, since the peer port trusts every host in that case anyway.
         is_from_node = (
             bool(hello.caller_address) and gate.credentials is None and self._is_peer(visit.shown.address)
         )

@@ -1,19 +1,20 @@
 """A standby's client ports. The standby relays their connections to the active process, byte for byte.
 
-Only the active process can identify the caller, so its gate applies the limits. A label before the first byte
-tells it the caller's address.
+Only the active process can identify the caller, so its gate applies the limits. The standby sends a label
+before the client's first byte, which tells the active process the caller's address.
 
 A connection is accepted only once the active process has answered. Until then it waits in the listener's
 queue, and the node gets that listener if this process takes over. So programs that start during a takeover
 wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
 minutes before they try it again.
 
-A report in the database is not enough to start relaying. Its process may be long dead, and its address
-in other use. Or the database is a copy, and the process serves the original. So a standby first waits until
-that process reports a record which is new to the standby.
+The active process's status report in the database is not enough to start relaying. That process may be long
+dead, and another program may now use its address. Or this database may be a copy, while the process serves
+the original. So a standby first waits until that process reports a journal record that was written after the
+standby started.
 
-A standby relays at most a quarter as many connections as it may open files, and nine tenths of those for
-one address. When it is full, it first closes connections whose clients read slowly.
+A standby's connection limit is a quarter of its limit on open files. One client address may use nine tenths
+of these connections. When the standby is full, it first closes connections whose clients read slowly.
 """
 
 from __future__ import annotations
@@ -88,15 +89,16 @@ def describe_machines() -> tuple[str, ...]:
 class RelayedConnections:
     """The connections that a standby relays, each identified by the cancel scope that ends it.
 
-    A standby learns that the active process has closed a connection only when the client has read all that
-    came before. So if it needs room, it closes the connection that has waited longest for its client to read.
+    The active process may have closed a connection already. The standby notices that only after the client
+    has read all earlier data. So if the standby needs room, it closes the connection that has waited longest
+    for its client to read.
     """
 
     def __init__(self, connections_max: int) -> None:
         self._connections_max: Final = connections_max
         self._host_limit: Final = ConnectionLimit(connections_max - connections_max // 10)
-        """The limit for one client host. The standby needs its own, because the active process's limit for
-        one address is above the standby's total."""
+        """The connection limit for one client host. The standby needs its own limit, because the active
+        process allows one address more connections than the standby can relay in total."""
         self._host_by_scope: Final[dict[trio.CancelScope, str]] = {}
         """The client's host, for each relayed connection."""
         self._blocked_since: Final[dict[trio.CancelScope, float]] = {}
@@ -141,7 +143,8 @@ class RelayedConnections:
 
 
 class StandbyPorts(SystemNetwork):
-    """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
+    """The client ports of a standby. It extends the system's network: after a takeover, :meth:`listen` gives
+    the node the listeners that the standby already has open."""
 
     __slots__ = (
         "_config",
@@ -163,8 +166,8 @@ class StandbyPorts(SystemNetwork):
         self._relayed: Final = RelayedConnections(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
         self._last_warnings: Final[dict[str, str]] = {}
         self._lowest_heads: Final[dict[bytes, int]] = {}
-        """By cluster: the lowest journal head that this standby has seen. A record after it proves that its
-        writer is alive and uses this database."""
+        """For each cluster id: the lowest position of the journal's head that this standby has seen. A
+        process that reports a later record is alive, and uses this database."""
 
     async def listen(self, host: str, port: int) -> Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)
@@ -222,16 +225,17 @@ class StandbyPorts(SystemNetwork):
             self._lowest_heads[cluster] = min(self._lowest_heads.get(cluster, seq), seq)
 
     def _has_written(self, active: Report) -> bool:
-        """Whether the process of the report ``active`` has written to this database since the standby
-        started."""
+        """Whether the active process has written to this database since the standby started. ``active`` is
+        that process's status report."""
         state = self._roles.journal_state
         if state is None or active.cluster != state.head.cluster:
             return False
         return active.seen > self._lowest_heads.get(active.cluster, state.head.seq)
 
     async def _serve(self, name: str, address: Address) -> None:
-        """Relays the connections of one service until cancelled. They survive a database outage, but are
-        closed at a takeover: otherwise a frozen process would hold them open."""
+        """Relays the connections of one service until cancelled. The connections survive a database outage.
+        They are closed at a takeover, because the previous active process may be frozen and would then hold
+        them open."""
         while True:
             active_id = self._active_id()
             async with trio.open_nursery() as relays:

@@ -1,8 +1,8 @@
 """Restores access for administrators who are locked out.
 
 ``quorate access recover`` leaves a file in a node's data directory. A user who can write there already has
-access to all of the node's data. The node asks group 0 to log a user with the token in the file, and removes
-the file.
+access to all of the node's data. The file contains a new token. The node asks group 0 to create an
+administrator with that token, and then removes the file.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_
 
 FILE: Final = "new-administrator"
 USER: Final = "recovery"
-"""The name of the token's user. If a user of that name exists and is not an administrator, the token gets a
-new user instead."""
+"""The name of the administrator that is created for the recovery token. If a user of that name exists and is
+not an administrator, a new user with another name is created instead."""
 POLL_S: Final = 1.0
 
 
@@ -49,7 +49,8 @@ def wait_until_taken(directory: Path) -> bool:
 
 
 async def take_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
-    """Asks the cluster to accept the tokens that are left in the node's data directory, until cancelled."""
+    """Polls the node's data directory for a recovery token, and asks the cluster to accept each token that it
+    finds. Runs until cancelled."""
     file = directory / FILE
     while True:
         token = _read_token(file)

@@ -2,10 +2,11 @@
 
 A node that cannot reach a peer asks the other nodes for their view. It learns two things:
 
-- Whether one of them reaches more nodes than it does. Then it hands its leaderships to that one, since the
+- Whether another node is better connected. If so, this node hands its leaderships to that node, since the
   leaders of groups must reach each other, and every node must hear the leader of group 0.
-- Whether it has missed a change of users, roles or tokens. It may still commit writes, so it would keep
-  accepting a revoked token. The gate then sends all callers to other nodes until this node has caught up.
+- Whether this node has missed a change of users, roles or tokens. It may still be able to commit writes, and
+  would keep accepting a revoked token. The gate then sends all callers to other nodes until this node has
+  caught up.
 
 A node may also miss such a change while all its links are up, for example if its disk is full or hangs. So
 whatever the cause, it also asks its peers whenever its replica of group 0 cannot catch up with the leader. It
@@ -34,15 +35,17 @@ from quorate.shards.replica.system.state import ClusterState, NodeState
 
 CHECK_INTERVAL_S: Final = 1.0
 ASKED_MAX: Final = 8
-"""The most peers that are asked in one check. Successive checks rotate through the peers."""
+"""The maximum number of peers that one check asks. Successive checks rotate through the peers."""
 CHECKS_MIN: Final = 3
-"""A peer gets the leaderships only after it has reached more nodes in this many consecutive checks, because
-nodes notice a start or a stop at different times."""
+"""This node hands its leaderships to a better connected peer only after this many consecutive checks have
+found that peer better connected. One check is not enough, because nodes notice a start or a stop at different
+times."""
 Views = Mapping[NodeId, Mapping[str, Any]]
 
 
 class PartitionWatcher:
-    """The background job that compares this node's view with its peers'."""
+    """A background job that detects partial network partitions. It compares this node's connections, and the
+    users that it knows, with those of its peers."""
 
     def __init__(
         self,
@@ -65,8 +68,8 @@ class PartitionWatcher:
         self._wider_reach_counts: Final[Counter[NodeId]] = Counter()
         """For each peer, the number of consecutive checks in which it reached more nodes than this one."""
         self._missed_version = 0
-        """The version of group 0 that contains a change of users which this node has missed; 0 if there is
-        none."""
+        """The shard map version in which a peer saw a change of users that this node has missed. It is 0 if
+        this node has missed no change."""
         self._digest: tuple[Access | None, bytes] = None, b""
 
     async def run(self) -> NoReturn:
@@ -84,8 +87,8 @@ class PartitionWatcher:
 
     def _may_lag(self) -> bool:
         """Returns whether this node's replica of group 0 may be behind. The replica is up to date if the
-        leader has confirmed that the replica has the whole log, and the replica has applied every entry. So
-        an idle cluster sends no requests."""
+        leader has confirmed that the replica has the whole log, and the replica has applied every entry. In
+        an idle cluster, this check therefore avoids sending any request."""
         engine, peers = self._engine, self._engine.forwarding.connected_peers
         if engine.cluster is None or not peers:
             return False
@@ -151,8 +154,8 @@ class PartitionWatcher:
         engine.leaderships.better_connected = heirs
 
     async def _check_access(self, views: Views, *, lags: bool) -> None:
-        """Tells the gate whether this node has missed a change of users, roles or tokens. ``lags``: the node
-        has just failed to catch up."""
+        """Tells the gate whether this node has missed a change of users, roles or tokens. ``lags`` says that
+        the node has just failed to catch up with group 0."""
         newest = max(views.values(), key=lambda view: view["version"], default=None)
         if newest is None or not self._lacks_users_of(newest):
             # A later change may have undone the one that this node has missed.

@@ -1,5 +1,5 @@
-"""Carries out the effects of a round. This is separate from the driver so that it can be compiled: only
-modules without async code can be."""
+"""Carries out the effects of a round. This code is separate from the driver so that it can be compiled, which
+is not possible for modules with async code."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ class EffectRunner:
         names: Mapping[NodeId, str],
         create_spans: Callable[[Sequence[TracedCall]], object] | None = None,
     ) -> None:
-        """``names`` maps node ids to names, and changes with the cluster. ``create_spans`` creates the spans
-        of traced calls."""
+        """``names`` maps node ids to names; its owner updates it as the cluster changes. ``create_spans``
+        creates the tracing spans for traced calls."""
         self._create_spans: Final = create_spans
         self._peers: Final = peers
         self._clients: Final = clients

@@ -1,4 +1,5 @@
-"""Identifies the callers of all ports, and ends their work when they may no longer do it."""
+"""Authenticates the callers of all ports. When a caller loses access, the gate ends its connections, sessions
+and streams."""
 
 from __future__ import annotations
 
@@ -30,15 +31,16 @@ from quorate.shards.runtime.process.faults import ErrorBoundary
 CHECK_S: Final = 1.0
 """How often the gate checks whether users, roles or tokens have changed."""
 START_S: Final = 2.0
-"""The seconds that peers get to connect to a starting node before it serves clients. This only spares clients
-from getting a connection that would be closed as soon as a peer with access control connects."""
+"""A starting node waits this many seconds for its peers to connect before it serves clients. The wait is only
+a courtesy. Without it, a client's connection could be closed again as soon as a peer with access control
+connects."""
 UNKNOWN_TOKENS_MAX: Final = 10_000
 NO_NEWS: Final = Denial(
     Cause.NO_NEWS, "the node has no news from the leader of group 0, so it does not know the current users"
 )
 LOCAL_CALLER: Final = Caller("", is_trusted=True)
-"""The identity of the node's own in-process clients. Without TLS other nodes cannot recognize it, so under
-access control its watches are refused for groups that have no replica on its node."""
+"""The identity of the node's own in-process clients. Without TLS, other nodes cannot verify this identity. So
+under access control, such a client can then watch only groups that have a replica on this node."""
 
 
 class Denied(Exception):
@@ -50,8 +52,8 @@ class Denied(Exception):
 
 
 class Need(NamedTuple):
-    """A right that a caller needs for work that a port does itself. Requests that reach the engine are
-    checked there instead."""
+    """A right that a caller needs for an operation that a port performs itself. Requests that reach the
+    engine need no ``Need``, because the engine checks their rights."""
 
     operation: str
     right: int
@@ -62,8 +64,8 @@ class Need(NamedTuple):
 
 
 class Pass(NamedTuple):
-    """The permission of a connection, session or stream to continue. The gate calls ``end`` when the caller
-    loses access."""
+    """A caller's permission to keep a connection, session or stream open. The gate calls ``end`` when the
+    caller loses access."""
 
     caller: Caller
     need: Need | None
@@ -100,8 +102,8 @@ class Gate:
         not trigger another catch-up."""
         self._passes: Final[dict[object, Pass]] = {}
         self._peer_access_is_on: bool | None = None
-        """None, unless a peer knows of a change to the users that this node has missed. In that case, whether
-        access control is on at that peer."""
+        """Whether access control is on at a peer that knows newer users than this node. It is None while this
+        node has missed no change to the users."""
 
     # --- Who a caller is ------------------------------------------------------------------------------
 
@@ -125,7 +127,7 @@ class Gate:
                 self._unknown_token_ids.add(split_token(token)[0])
             elif self._must_catch_up(
                 peer_identity, token, needs_news
-            ):  # The node's startup wait may have ended.
+            ):  # Check again: the startup wait may have ended meanwhile.
                 return NO_NEWS
         await self._tokens.run_slow_check(token, peer_identity.address)
         return self._authenticate(peer_identity, token, needs_news)
@@ -174,7 +176,8 @@ class Gate:
             return True
         if self._news is None or self._news.has_caught_up:
             return False
-        # Without users there is no revocation to miss, so an operator can inspect a node that has no leader.
+        # A cluster without users has no revocations that this node could have missed. So serve the caller,
+        # which lets an operator inspect a node that has no leader.
         return needs_news and bool(access.users) and peer_identity != LOCAL_CALLER
 
     def _authenticate(self, peer_identity: Caller, token_text: str, needs_news: bool) -> Caller | Denial:
@@ -201,7 +204,8 @@ class Gate:
     def find_denial(
         self, caller: Caller, need: Need | None = None, *, needs_news: bool = True
     ) -> Denial | None:
-        """Returns why an identified caller may not continue now, or None if it may."""
+        """Checks an identified caller's access, and the right ``need`` if it is given. Returns the reason for
+        refusing the caller, or None if the caller may continue."""
         if self._is_behind(caller, needs_news):
             return NO_NEWS
         access = self.access()
@@ -244,13 +248,13 @@ class Gate:
         self._passes[holder] = new_pass
 
     def release(self, holder: object) -> None:
-        """Forgets the pass of ``holder``, if it has one."""
+        """Forgets the pass of ``holder``. Does nothing if ``holder`` has no pass."""
         self._passes.pop(holder, None)
 
     @contextmanager
     def while_permitted(self, caller: Caller, need: Need | None = None) -> Iterator[None]:
-        """A context manager that cancels its block, and raises :class:`Denied`, when ``caller`` loses access
-        or the right ``need``."""
+        """A context manager for work that needs permission. If ``caller`` loses access, or loses the right
+        ``need``, it cancels the block and raises :class:`Denied`."""
         denials: list[Denial] = []
 
         def end(denial: Denial) -> None:
@@ -281,13 +285,14 @@ class Gate:
 
     @property
     def has_missed_users(self) -> bool:
-        """Whether the node sends all users to other nodes, because it has missed a change to the users."""
+        """Whether this node has missed a change to the users while access control is on. It then refuses all
+        users, so that they try other nodes."""
         return self._peer_access_is_on is not None and (self._peer_access_is_on or self.access().is_on)
 
     def require_news(self) -> None:
-        """Makes the node refuse clients until it has caught up with group 0, because access control may be on
-        at a peer that is connecting. Call this before the engine learns of the peer, so that no request of an
-        unchecked caller reaches it."""
+        """Makes the node refuse clients until it has caught up with group 0. Call it when a peer connects
+        that may have access control on. The call must come before the engine learns of the peer, so that no
+        request from an unchecked caller is forwarded to that peer."""
         if self._news is not None and not self._news.has_caught_up:
             self._news.is_catch_up_required = True
             self._sweep()
@@ -306,7 +311,8 @@ class Gate:
             access, now_s = self.access(), time.time()
             if self._news is not None and not self._news.has_caught_up:
                 self._news.is_starting = trio.current_time() < started_s + START_S
-                self._news.send_query()  # Catch up early: group 0 may be down when a caller comes.
+                # Catch up early, because group 0 may be down by the time a caller arrives.
+                self._news.send_query()
             expired = [id for id in access.expires if access.has_expired(id, now_s)]
             if access is not last_swept[0] or expired != last_swept[1]:
                 last_swept = access, expired

@@ -2,11 +2,12 @@
 caller.
 
 The greeting has the caller's address, and a text with its user in place of a token. The text is not a secret.
-It is accepted only together with a node's certificate, whose rights it narrows to those of the user. Without
-TLS a node cannot prove that it is a node, so it sends the caller's own token.
+The receiver accepts the text only together with a node's certificate. The connection then gets the user's
+rights instead of the node's. Without TLS a node cannot prove that it is a node, so it sends the caller's own
+token.
 
 An older release ignores the text, and would give the caller a node's rights. So the connection is used only
-if the node that answers is known to narrow them.
+if the answering node is known to restrict it to the user's rights.
 """
 
 from __future__ import annotations
@@ -54,9 +55,9 @@ def on_behalf_of(caller: Caller) -> str:
 
 
 def caller_from_hello(peer_identity: Caller, hello: Hello, is_from_node: bool) -> tuple[Caller, str]:
-    """Returns the caller and the token that the greeting ``hello`` presents. ``is_from_node`` says that the
-    connection comes from a program that is trusted to report its caller's address. A node's certificate
-    always allows that."""
+    """Returns the caller and the token that the greeting ``hello`` presents. The greeting may name the
+    original caller's address. That address is trusted if ``is_from_node`` is set, or if the connection has a
+    node's certificate."""
     caller, token = peer_identity, hello.token
     if peer_identity.is_trusted and token.startswith(ON_BEHALF_PREFIX):
         id, _, user = token.removeprefix(ON_BEHALF_PREFIX).partition(":")
@@ -73,7 +74,7 @@ async def dial_for(
     credentials: Credentials | None,
     enforces_rights: Callable[[Welcome], bool],
 ) -> SocketLink:
-    """Connects to the node at ``address`` for a client that acts for ``caller``, whose token is ``token``.
+    """Connects to the node at ``address`` on behalf of ``caller``. ``token`` is the caller's own token.
     ``enforces_rights`` gets the other node's greeting, and returns whether that node restricts the connection
     to the caller's rights. Raises ``OSError``."""
     try:
@@ -82,8 +83,8 @@ async def dial_for(
         raise ConnectionRefusedError(str(error)) from error
     dial = partial(open_stream, host, port, CONNECT_SECONDS)
     stream, transfer = await dial_secured(dial, SYSTEM, credentials, host)
-    # With --allow-plaintext the connection may be without TLS. It then has no certificate whose rights could
-    # be narrowed, so send the caller's own token.
+    # With --allow-plaintext, the connection may have no TLS. This node then has no certificate with which to
+    # vouch for the caller, so send the caller's own token.
     if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
         return _OnBehalfLink(stream, transfer, caller.address, token, lambda welcome: True)
     return _OnBehalfLink(stream, transfer, caller.address, on_behalf_of(caller), enforces_rights)

@@ -28,8 +28,8 @@ class RefusedClients:
         self.over_limit = 0
         """The number of connections that were refused because of a connection limit."""
         self.failed = 0
-        """The number of connections that were refused because they failed to authenticate or to greet in
-        time."""
+        """The number of connections that were refused because they failed to authenticate, or did not send
+        their first message in time."""
         self._warn_at = -math.inf
         """When the next warning about too many connections may be logged."""
         self._logged: Final[set[tuple[str, str]]] = set()
@@ -48,7 +48,7 @@ class RefusedClients:
             log.warning("too many client connections", reason=reason, refused=self.over_limit)
 
     def note_failed(self, host: str, reason: str, user: str = "") -> None:
-        """Counts a connection that was refused for what its client sent or failed to send, and logs a
+        """Counts a connection that was refused because of its credentials or a missing greeting. Also logs a
         rate-limited warning."""
         self.failed += 1
         now, key = trio.current_time(), (host, reason)

@@ -2,7 +2,7 @@
 
 A standby only copies bytes, which may be encrypted by TLS, so it cannot add anything to the protocol. Instead
 it sends a label first. The label is signed with a key that the active process publishes in the database, so a
-client cannot forge its address. A process that publishes no key gets no label.
+client cannot forge its address. If the active process publishes no key, the standby sends no label.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ def label_of(host: str, key: bytes) -> bytes:
 
 
 async def read_relayed_caller(stream: trio.SocketStream, peer_identity: Caller, key: bytes) -> Caller:
-    """Reads the label of a new connection, if it has one, and returns the caller.
+    """Reads the label that a relaying standby sends first on a new connection, and returns the original
+    caller that it names. Returns ``peer_identity`` if the connection has no label.
 
     Raises ``OSError`` if the label is signed with another key. The standby then meant to reach an earlier
     process at this address, which may belong to another cluster."""

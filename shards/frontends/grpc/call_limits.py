@@ -1,16 +1,16 @@
 """Limits the memory that the unread answers of one connection can occupy in the node.
 
 A call whose answer may be large holds a permit from its beginning until its client has taken the answer.
-Calls that find no permit wait, in their order. So a client that reads gets answers of any size and number,
-and one that does not read makes the node keep only a few. Calls with small answers need no permit, and run
-even while others wait.
+If no permit is free, calls wait in order of arrival. So a client that keeps reading can get answers of any
+size and number. For a client that does not read, the node keeps only a few answers. Calls with small answers
+need no permit, and run even while others wait.
 
-That suits the etcd API, whose reads all wait for one leader. Calls of the gRPC API go to many groups,
+Permits suit the etcd API, whose reads all wait for one leader. Calls of the gRPC API go to many groups,
 and some may be down. So each of these calls begins at once or is refused, and ``rereading`` bounds the
 answers.
 
-Streams pace themselves. If many of them together have too much unread, the connection is *congested*, and
-they all wait."""
+Streams pace themselves. If a connection's streams together have too many unread bytes, the connection is
+*congested*, and they all wait."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _NO_PERMIT: Final = nullcontext()
 
 
 class _Permits:
-    """A semaphore that is taken without a checkpoint if it is free. Leaving a ``with`` block releases the
+    """A semaphore that skips trio's checkpoint when a permit is free. Leaving a ``with`` block releases the
     permit."""
 
     def __init__(self, count: int) -> None:
@@ -57,8 +57,8 @@ class _Permits:
 
 
 class CallLimits:
-    """Limits the concurrent calls of one connection whose answers may be large. Reads that need no leader
-    have separate permits, so that an outage does not block them."""
+    """Limits how many calls with potentially large answers run at once on one connection. Reads that need no
+    leader have separate permits, so that an outage does not block them."""
 
     def __init__(self, link: Link) -> None:
         self._link: Final = link
@@ -66,13 +66,14 @@ class CallLimits:
         self._room: Final = Drain()
         self._batch: Call | None = None
         self._request_bytes = self._unread_bytes = 0
-        """The total sizes of the requests, and of the unread answers, of the unary calls in progress."""
+        """Two totals over the unary calls in progress: the size of their requests, and the size of their
+        unread answers."""
         self._reader: Final = Drain()
         self._reads: Final = ReadRepeater(lambda: self._unread_bytes, self._wait_for_reader)
 
     def blocking_bytes(self, call: Call) -> int:
-        """Returns the connection's unread bytes if congestion requires the stream ``call`` to wait, and
-        otherwise 0."""
+        """Returns how many unread bytes block the stream ``call``. That is the connection's total if the
+        connection is congested and this stream must wait. Otherwise it is 0."""
         congested, dialect = self._link.connection.congested_bytes, self._link.dialect
         if not congested or call.path.endswith(dialect.urgent):
             return 0
@@ -92,8 +93,9 @@ class CallLimits:
         return self._link.connection.congested_bytes
 
     async def enter(self, path: bytes, message: bytes) -> AbstractContextManager[None]:
-        """Waits until a call may begin. Returns its permit, for a ``with`` block that follows at once. Raises
-        Failure if the request has too many parts, and Malformed."""
+        """Waits until a call may begin. Returns the call's permit, which the caller must use at once in a
+        ``with`` block. Raises Failure if the request has too many parts, and Malformed if it cannot be
+        parsed."""
         weigh = self._link.dialect.weigh
         entries, is_local = (0, False) if weigh is None else weigh(path, message)
         if not entries:

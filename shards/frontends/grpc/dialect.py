@@ -39,21 +39,21 @@ class Dialect:
         self.overloaded: Final = overloaded
         """The status text for a call whose connection holds too many bytes of requests."""
         self.urgent: Final = urgent
-        """The path suffixes of the streams that never wait when the connection is congested, because leases
-        would expire."""
+        """The path suffixes of urgent streams. These streams never wait when the connection is congested,
+        because a delay would let leases expire."""
         self.batch: Final = batch
         """The path of the stream that carries many calls. One such stream per connection never waits for
         other streams."""
         self.weigh: Final = weigh
-        """Estimates a unary call's cost from its path and request. Returns the maximum number of entries in
-        its answer, and whether it needs no leader. May raise Failure. None for an API whose calls go to many
-        groups, and so must not queue behind each other."""
+        """A function that estimates a unary call's cost from its path and request. It returns the maximum
+        number of entries in the answer, and whether the call needs no leader. It may raise Failure. The
+        attribute is None if calls must not queue behind each other, because they go to many groups."""
         self.is_read: Final = is_read
         """Returns whether the unary call with a given path only reads, so that it may be repeated. Used only
         if ``weigh`` is None."""
         self.check: Final = check
-        """Checks the request of a stream, or of a call that runs without a task. Raises Failure if it would
-        cost too much to decode."""
+        """A function that checks a request's size before it is decoded. It is used for streams, and for calls
+        that run without a task. It raises Failure if decoding would cost too much."""
         self.refuse: Final = refuse
         """Converts a denial by the gate to this API's error."""
         self.direct_read: Final = direct_read

@@ -4,18 +4,19 @@ Each call passes through this module, so it is compiled, unlike the tasks in
 :mod:`quorate.shards.frontends.grpc.port`.
 
 A link begins *unauthenticated*. HTTP/2 has no login: the token comes in the headers of each call. So the link
-parses a little at a time, and *screens* the calls so far: it asks the gate about their tokens. Three things
-can happen:
+parses a little at a time, and *screens* the calls that it has parsed: it asks the gate about their tokens.
+Three things can happen:
 
 - The gate knows the caller. The link is *admitted*, and parses without screening from now on.
 - The gate refuses. The link stays, and may have a few small calls, which are enough to log in.
 - The gate cannot tell yet. The link is *being checked*: it reads nothing until the port calls
-  :meth:`Link.go_on`.
+  :meth:`Link.resume_screening`.
 
 Admission only lifts limits. It grants no right, since the next call may carry another token: each method asks
-the gate again. When the token that admitted the link ends, :meth:`Link.lapse` restores the limits.
+the gate again. When the token that admitted the link expires or is revoked, :meth:`Link.revoke_admission`
+restores the limits.
 
-That last step needs care. A refusal tells the client that its call has had no effect, so the link must
+Restoring the limits needs care. A refusal tells the client that its call has had no effect, so the link must
 never refuse a call that began while it was admitted.
 """
 
@@ -50,11 +51,12 @@ if TYPE_CHECKING:
 SLICE_BYTES: Final = 1 << 20
 """After sending this many bytes to one client, the node does other work."""
 DIRECT_READS_MAX: Final = 512
-"""If a connection has more calls than this in progress, its reads run in tasks and wait for a permit.
-Otherwise other users' reads would queue behind all of them."""
+"""The maximum number of calls in progress on a connection whose reads still run without a task. Above this
+limit, the connection's reads run in tasks and wait for a permit. Otherwise they would delay the reads of all
+other users."""
 SCREENED_BYTES: Final = 1024
-"""The number of bytes of an unauthenticated client that are parsed between checks of its calls' tokens. It is
-small because a call can take as few as a dozen bytes."""
+"""On an unauthenticated connection, the link parses this many bytes at a time, and then checks the tokens of
+the parsed calls. The value is small because a call can take as few as a dozen bytes."""
 CALL_BYTES: Final = 10 * 1024
 HEADER_BYTES: Final = 128
 """Estimates of memory use: ``CALL_BYTES`` for a call and its task, and ``HEADER_BYTES`` for each of its
@@ -64,7 +66,8 @@ FAILED: Final = "the server could not answer this call; its log says why"
 
 class Carrier(Protocol):
     """The transport for non-gRPC HTTP requests and their responses: HTTP/2, or HTTP/1 with WebSockets. Each
-    method does nothing for a call that is over. :meth:`Link.flush` sends the result."""
+    method does nothing for a call that is over. The methods only queue output; :meth:`Link.flush` sends
+    it."""
 
     def mark_consumed(self, call: Call, size: int) -> None:
         """Reports that ``size`` bytes of the request body have been processed, so that the client may send
@@ -107,8 +110,9 @@ class Tasks(Protocol):
 
     def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
         """Asks the gate to authenticate a caller on an unauthenticated link. Returns the failure if the gate
-        refuses. Otherwise returns None, and either calls :meth:`Link.admit` at once, or sets
-        ``is_awaiting_gate`` and calls :meth:`Link.go_on` when the gate has decided."""
+        refuses the caller, and otherwise None. If the gate accepts at once, this calls :meth:`Link.admit`. If
+        the gate needs time, this sets ``is_awaiting_gate``, and calls :meth:`Link.resume_screening` when the
+        gate has decided."""
 
     def note_refusal(self, link: Link, peer: Peer) -> None:
         """Records that a call is refused before its method has begun."""
@@ -166,8 +170,8 @@ class Link:
         self.is_admitted = False
         """Whether the gate has identified a caller on this connection. Methods still check each call."""
         self.is_awaiting_gate = False
-        """Whether the link is waiting for the gate to authenticate a caller. It reads nothing meanwhile, so a
-        valid user's first calls can be of any size and number."""
+        """Whether the link is waiting for the gate to authenticate a caller. The link reads nothing
+        meanwhile. So the limits for unauthenticated clients never hit a valid user's first calls."""
         self._unscreened = b""
         """Received bytes that are not parsed yet, because the link is waiting for the gate."""
         self._held_bytes = 0
@@ -295,8 +299,9 @@ class Link:
         self._unscreened = data[offset:]
 
     def _screen(self) -> None:
-        """Checks the tokens of the calls so far, and admits the link at its first valid caller. Until then,
-        refuses calls that would cost too much, before their requests are complete."""
+        """Checks the tokens of the calls that have arrived so far. The first valid token admits the link,
+        which lifts the limits for unauthenticated clients. Until then, this method refuses calls that are too
+        large or too many, even before their requests are complete."""
         if self.is_admitted or self.is_awaiting_gate or not self.has_greeted:
             return
         calls = self._active_calls()
@@ -320,7 +325,8 @@ class Link:
         call.is_answered = True
         if call.request.is_grpc:
             self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
-        self.connection.cancel(call)  # Reset it too, since the refusal would wait behind unread answers.
+        # Also reset the stream, since the refusal itself may be stuck behind unread answers.
+        self.connection.cancel(call)
         if call.cancel is not None:
             call.cancel()
 
@@ -364,7 +370,8 @@ class Link:
         )
 
     def turn_away(self, reason: str) -> None:
-        """Tells a client of HTTP/2 why the gate closes its connection, and which calls have had no effect."""
+        """Tells an HTTP/2 client why the gate is closing its connection, and which of its calls have had no
+        effect."""
         connection = self.connection
         if connection.is_greeted:
             for call in connection.active_calls():
@@ -413,8 +420,8 @@ class Link:
             self.connection.fail(call, Status.INTERNAL, FAILED)
 
     def _begin_leader_streams(self) -> None:
-        """Starts the streams that require a leader without waiting for their first message, so that even a
-        silent stream fails when there is no leader."""
+        """Starts the streams that require a leader, even if their first message has not arrived. This lets a
+        silent stream fail too when there is no leader."""
         for call in self.connection.needing_leader:
             if not call.is_answered and self._tasks.is_streaming(call):
                 call.is_answered = True
@@ -452,15 +459,16 @@ class Link:
     def flush(self) -> None:
         """Schedules the pending output to be sent soon, together with other answers that become ready
         meanwhile."""
-        if not self.is_admitted:  # Report now: many calls may answer before the next push.
+        # Report the buffered bytes now, since many calls may answer before the next push.
+        if not self.is_admitted:
             self._report_buffered()
         if not self._is_sending:
             self._is_sending = True
             self._tasks.send_soon(self)
 
     def push(self) -> None:
-        """Sends a bounded amount of the pending output, as far as the client reads it, and arranges for the
-        rest to be sent later."""
+        """Sends part of the pending output, limited by ``SLICE_BYTES`` and by how fast the client reads.
+        Arranges for the rest to be sent later."""
         self._is_sending = False
         wire, plain = self.wire, self._plain
         if plain is not None:

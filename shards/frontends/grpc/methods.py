@@ -13,7 +13,8 @@ Unary = Callable[[Peer, bytes], Awaitable[bytes]]
 """The handler of a unary method: it takes one request and returns one response. Like all handlers, it may
 raise ``Failure``."""
 UNREAD_BYTES_MAX: Final = 1 << 20
-"""If the client of a stream leaves more than this unread, its further requests wait."""
+"""If the client of a stream leaves more than this many bytes of responses unread, its further requests
+wait."""
 _REQUESTS_PER_CHECKPOINT: Final = 128
 
 
@@ -33,8 +34,8 @@ class Exchange(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """The bytes that are waiting to be sent to the client: those of this call, or those of all calls if
-        the connection is congested."""
+        """The number of bytes that are waiting to be sent to the client. Normally only this call's bytes
+        count. If the connection is congested, the bytes of all its calls count."""
 
     async def wait_drained(self) -> None:
         """Waits until all queued messages have been sent to the client. Call this before sending more than a
@@ -69,8 +70,8 @@ class Pace:
         self._taken = 0
 
     async def throttle(self, exchange: Exchange) -> None:
-        """Periodically lets other tasks run, and waits if the client has too much unread. Call it before
-        taking each request."""
+        """Periodically lets other tasks run, and waits if the client has too many unread responses. Call it
+        before handling each request."""
         self._taken += 1
         if self._taken % _REQUESTS_PER_CHECKPOINT == 0:
             await trio.lowlevel.checkpoint()

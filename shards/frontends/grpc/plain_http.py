@@ -1,6 +1,6 @@
 """Serves HTTP/1 on a gRPC port: pages such as ``/health``, etcd's interface as JSON, and WebSockets.
 
-Requests come out as the same calls and events as those of HTTP/2."""
+This module turns requests into the same calls and events as the HTTP/2 parser does."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from quorate.shards.frontends.grpc.wire.requests import PLAIN_PREFIX, Request
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 EARLY_BYTES_MAX: Final = 64 * 1024
-"""The node stops reading from a connection that has more than this many received bytes which cannot be
-handled yet."""
+"""A limit on the received bytes that cannot be handled yet, such as pipelined requests. Above it, the node
+stops reading from the connection."""
 STEPS_PER_SLICE: Final = 128
 """The number of chunks, frames and other parser events that are handled before the node does other work."""
 _FED_BYTES: Final = 8 * 1024
 _ORIGIN: Final = re.compile(rb"\Ahttps?://[^/?]*/?", re.IGNORECASE)
-"""The beginning of a target in the absolute form, which proxies send."""
+"""Matches the scheme and host at the start of a request target in absolute form, which proxies send."""
 
 Http = Callable[[str], tuple[int, bytes] | None]
-"""A function that answers a GET request, given its path and query. It returns the status and the body, which
-is a JSON object or plain text, or None if there is no such page."""
+"""A function that answers a GET request, given its path and query. It returns the status and the body, or
+None if there is no such page. The body is a JSON object or plain text."""
 JSON_CONTENT_TYPE: Final = b"application/json"
 
 
@@ -76,12 +76,12 @@ class PlainHttp:
 
     @property
     def is_full(self) -> bool:
-        """Whether the client's data should stay in the socket for now."""
+        """Whether the input buffer is full, so that the node should stop reading from the socket for now."""
         return len(self._in) > EARLY_BYTES_MAX
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes that have arrived and are not handled, or wait to be sent."""
+        """The number of buffered bytes: input that is not handled yet, plus output that is not sent yet."""
         return len(self._in) + self._out_bytes
 
     def active_calls(self) -> list[Call]:
@@ -155,7 +155,7 @@ class PlainHttp:
         return True
 
     def _feed(self, piece: bytes) -> None:
-        if self._is_before_request:  # h11 refuses empty lines here, against RFC 9112, section 2.2.
+        if self._is_before_request:  # h11 rejects empty lines here, but RFC 9112, section 2.2, allows them.
             piece = piece.lstrip(b"\r\n")
         if piece:
             self._is_before_request = False

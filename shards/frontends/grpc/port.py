@@ -42,7 +42,8 @@ IDLE_S: Final = 60.0
 """A connection counts as idle after this many seconds without a call."""
 DEADLINE_TEXT: Final = "the time that the client gave is over"
 SILENT_CALLS_MAX: Final = 64
-"""The maximum number of calls per connection that may go without a request for longer than the greeting
+"""Limits the silent calls of a connection. A silent call is a stream that the client has opened, but on which
+it has sent no request. Calls beyond this limit fail if they stay silent for longer than the greeting
 timeout."""
 Plain = Callable[[Link, Call, CallLimits], Callable[[], Awaitable[None]]]
 """A function that accepts a POST request that is not gRPC. It sets ``call.take``, and returns the async
@@ -93,8 +94,9 @@ class Port:
         transfer: Transfer = SYSTEM,
         unread_s: float = UNREAD_S,
     ) -> None:
-        """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
-        should offer the protocol ``h2``. ``poller`` polls the connections."""
+        """``unary``, ``streaming`` and ``direct`` map method paths to handlers, with paths such as
+        ``b"/package.Service/Put"``. The gate's credentials should offer the protocol ``h2``. ``poller`` polls
+        the connections."""
         self.door: Final = door
         self._unary: Final = unary
         self._streaming: Final = streaming
@@ -150,8 +152,8 @@ class Port:
         return ErrorBoundary(self._description, partial(self._close, link))
 
     async def _end_unused(self) -> NoReturn:
-        """Periodically closes idle connections if the port is nearly full, and fails excess calls that have
-        sent no request."""
+        """Periodically closes idle connections if the port is nearly full. Also fails calls that have sent no
+        request, if a connection has too many of them."""
         while True:
             await trio.sleep(self.door.greeting_s)
             idle_since_s = trio.current_time() - IDLE_S
@@ -175,8 +177,8 @@ class Port:
         client.silent = {call.stream for call in silent}
 
     async def leave(self) -> None:
-        """Prepares for the node to stop: tells clients to make further calls at other nodes, and waits for
-        the calls in progress, for up to ``Dialect.leave_s``. Most streams end at once, so that clients
+        """Prepares for the node to stop. It tells clients to make further calls at other nodes. Then it waits
+        up to ``Dialect.leave_s`` for the calls in progress. Most streams end at once, so that clients
         continue them elsewhere."""
         self._all_closed = trio.Event()
         for link in list(self._open):
@@ -234,7 +236,8 @@ class Port:
         if limit.cancelled_caught:
             fail(Status.DEADLINE_EXCEEDED, DEADLINE_TEXT)
             if trio.current_time() >= limit.deadline:
-                link.connection.cancel(call)  # The client no longer waits for the unsent rest.
+                # The deadline has passed, so drop the part of the answer that is still unsent.
+                link.connection.cancel(call)
         link.flush()
 
     def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
@@ -339,8 +342,7 @@ class Port:
         return None
 
     def callers(self) -> list[Caller]:
-        """Returns the caller of each connection's last call, leaving out callers that the gate does not
-        accept."""
+        """Returns the caller of each connection's last call. Callers that the gate refuses are left out."""
         verdicts = [
             self._decide_nowait(client, peer)
             for link, client in self._open.items()

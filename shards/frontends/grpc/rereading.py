@@ -15,18 +15,19 @@ import trio
 from quorate.shards.frontends.grpc.wire.connection import SMALL_BYTES
 
 KEPT_BYTES_MAX: Final = 64 << 20
-"""While a client has more than this many unread bytes, only small answers are kept."""
+"""While a client has more than this many unread bytes, large answers to its reads are dropped, and the reads
+are repeated later."""
 RETRIES_AT_ONCE_MAX: Final = 16
-"""The maximum number of dropped reads that are repeated concurrently. The answers of any more would only be
-dropped again."""
+"""The maximum number of dropped reads that are repeated concurrently. With more, some of the new answers
+would only be dropped again."""
 RETRY_WAIT_S: Final = 0.05
 """If none of the repeated reads finishes within this many seconds, they stop counting toward
 ``RETRIES_AT_ONCE_MAX``, since their groups may be down."""
 
 
 class ReadRepeater:
-    """Runs the reads of one stream or connection. If the client has too much unread, it drops a large answer
-    and repeats the read later."""
+    """Runs the reads of one stream or connection. If the client has too many unread bytes, a large answer is
+    dropped, and its read is repeated later."""
 
     def __init__(self, unread_bytes: Callable[[], int], drained: Callable[[], Awaitable[None]]) -> None:
         self._unread_bytes: Final = unread_bytes

@@ -1,5 +1,5 @@
-"""The server's end of a WebSocket (RFC 6455), without input or output, as etcd's gateway uses it: the
-client's messages are the lines of a request's body, and each object of the answer is a message."""
+"""The server's end of a WebSocket (RFC 6455), without I/O. It follows etcd's gateway: each client message is
+one line of the request body, and each JSON object of the response is one message."""
 
 from __future__ import annotations
 

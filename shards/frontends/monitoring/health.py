@@ -1,9 +1,11 @@
-"""Whether a node serves, and if not, why. For load balancers, Kubernetes and people.
+"""Determines whether a node is ready to serve, and if not, why. Load balancers, Kubernetes and operators use
+the result.
 
 Kubernetes uses one answer for two decisions: whether the node gets clients, and whether a rolling restart may
-stop the next node. So a group without a quorum counts in two ways. A node that was ready stays ready, since
-no other node serves that group either. A node that has started since then cannot catch up in that group. It
-is not ready, and the rolling restart waits instead of costing more groups their quorum.
+stop the next node. So the effect of a group without a quorum depends on the node. A node that was already
+ready stays ready, since no other node serves that group either. A node that started after the quorum was lost
+cannot catch up in that group, and is not ready. The rolling restart then waits, so that no further groups
+lose their quorum.
 
 A node that hears no leader of group 0 is never ready: it may be on the small side of a partition.
 """
@@ -27,19 +29,21 @@ from quorate.shards.replica.system.state import GROUPS_NAMED_MAX
 from quorate.shards.runtime.process.siblings import describe_foreign_stores, describe_missing_directory
 
 INODES_MIN: Final = 1000
-"""A node warns if its disk has fewer free inodes than this. It stays ready, since some network file systems
-always report none."""
+"""A node warns if its disk has fewer free inodes than this. The node stays ready, since some network file
+systems always report zero free inodes."""
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
 _MISSED_USERS: Final = "it has missed a change of users; check its disk and its link to the leader of group 0"
 
 
 def run_node_checks(node: MeasuredNode) -> list[Check]:
-    """All conditions for a node to be ready. ``/readyz``, its metric and the cluster's verdict use them."""
+    """Runs all readiness checks of a node, and returns their results. ``/readyz``, the metric ``ready`` and
+    the cluster's health verdict use them."""
     return _run_node_checks(node, was_ready=node.was_ready())
 
 
 def serves_other_groups(node: MeasuredNode) -> bool:
-    """Whether only groups without a quorum keep a starting node from being ready."""
+    """Whether a starting node would be ready, except that some of its groups have no quorum. Such a node can
+    already serve its other groups."""
     return not node.engine.ready and is_ready(_run_node_checks(node, was_ready=True))
 
 
@@ -64,8 +68,8 @@ def _run_node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
 
 
 def run_engine_checks(engine: Engine, *, was_ready: bool = False) -> list[Check]:
-    """Returns the readiness checks that depend only on the engine. ``was_ready``: whether all groups of the
-    node have had leaders at some time since it started."""
+    """Returns the readiness checks that depend only on the engine. ``was_ready`` says whether all of the
+    node's groups have had leaders at some time since the node started."""
     is_formed = engine.shard_map is not None
     leaderless = [
         group
@@ -83,8 +87,8 @@ def run_engine_checks(engine: Engine, *, was_ready: bool = False) -> list[Check]
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
     if hung_ms := engine.hung_disks.hung_ms:
-        # Unless the node is sidelined in favour of a healthier one, it stays ready so that clients still
-        # reach it.
+        # A node with a hung disk stays ready, so that clients still reach it. It becomes unready only once
+        # healthier nodes have taken over its groups (it is sidelined).
         problem = f"a write has waited {hung_ms // 1000} s for the disk"
         results.append(Check("sync", problem, is_serving=not engine.hung_disks.is_sidelined))
     if not (engine.ready or stays_ready) and is_ready(results):
@@ -97,7 +101,8 @@ def run_engine_checks(engine: Engine, *, was_ready: bool = False) -> list[Check]
 
 
 def _lack_quorums(engine: Engine, leaderless: Sequence[GroupId]) -> bool:
-    """Whether these groups lack a leader because their nodes are down, not because this one is cut off."""
+    """Whether the ``leaderless`` groups lack a leader because too many of their nodes are down, and not
+    because this node is partitioned."""
     state, peers = engine.cluster, engine.forwarding.working_peers
     if not leaderless or state is None or not engine.groups[SYSTEM_GROUP].replica.has_leader:
         return False
@@ -127,7 +132,8 @@ def describe_missing_machines(process: DatabaseStatus) -> str:
 
 
 def format_standby_page(database: Database) -> str:
-    """The page of a process without a running node: its role, why it waits, and which process is active."""
+    """Returns the text of the admin page for a process without a running node. The page shows the process's
+    role, why it waits, and which process is active."""
     role, problem = database["role"], database["problem"]
     if problem:
         why = f"It {'cannot serve' if role == 'active' else 'cannot take over'} at present: {problem}"
@@ -182,8 +188,8 @@ def format_checks(results: Sequence[Check], *, verbose: bool) -> str:
 
 
 def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
-    """The node's own diagnosis, which ``quorate status`` and the dashboards of all nodes ask for.
-    ``dashboard`` is the URL of its dashboard."""
+    """Returns the node's report on its own condition. ``quorate status`` and the dashboards of all nodes
+    request this report. ``dashboard`` is the URL of this node's dashboard."""
     disk = os.statvfs(node.data)
     warnings = node.certificates.warnings
     if node.audit is not None and node.audit.is_failing:
@@ -204,7 +210,8 @@ def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
     if node.engine.shard_map is not None:
         warnings += build_reservation_warnings(node.engine.groups.values(), node.engine.shard_map)
     settings = {} if node.engine.cluster is None else node.engine.cluster.settings
-    limits = read_quotas(settings)  # A limit that was removed counts as reached until the next count.
+    # Read the current limits too. A removed limit stays listed as reached until usage is next counted.
+    limits = read_quotas(settings)
     full = {
         namespace: sorted(limits[namespace].keys() & kinds.keys())
         for namespace, kinds in read_reached_quotas(settings).items()

@@ -1,7 +1,7 @@
 """The admin endpoint's HTTP server. Nothing here is imported unless the node has that endpoint.
 
-Starlette answers the requests, and hypercorn speaks HTTP. The connections are limited in number, and in the
-time that they may take, since they share the process with the node.
+Starlette answers the requests, and hypercorn speaks HTTP. Connections have a maximum number and timeouts,
+since they share the process with the node.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ from quorate.shards.frontends.monitoring.queue_survey import NodeSurveys
 from quorate.shards.runtime.process.faults import ErrorBoundary, keep_running
 
 CONNECTIONS_MAX: Final = 64
-"""The most connections that the endpoint keeps open. A connection counts as authenticated only while a user's
-request is in progress on it. So a new connection evicts the one that has been idle longest, and silent
-clients cannot lock out health checks."""
+"""The maximum number of connections that the endpoint keeps open. A connection counts as authenticated only
+while a user's request is in progress on it. So at the limit, a new connection evicts the connection that has
+been idle longest. Silent clients therefore cannot lock out health checks."""
 REQUEST_S: Final = 10.0
 """The timeout from the first byte of a request to the first byte of its response."""
 IDLE_S: Final = 90.0
@@ -60,7 +60,8 @@ IDLE_S: Final = 90.0
 SEND_S: Final = 10.0
 """A client that reads nothing for this time is disconnected."""
 REQUESTS_MAX: Final = 8
-"""The most requests in progress on one HTTP/2 connection, including those that the client has reset."""
+"""The maximum number of requests in progress on one HTTP/2 connection. Requests that the client has reset
+count until their handler ends."""
 HEAD_BYTES_MAX: Final = 16 << 10
 BODY_BYTES_MAX: Final = 64 << 10
 
@@ -86,15 +87,15 @@ class HttpPort:
         certificates: CertificateState | None = None,
         conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
-        """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
-        has the names of this host. Requests for other names are refused, so that a web page cannot make a
-        browser send requests here (DNS rebinding). Numeric addresses always work.
+        """``node`` is None until the node has been created. Until then, only health checks can be answered.
+        ``hosts`` has the names of this host. Requests for other names are refused, so that a web page cannot
+        make a browser send requests here (DNS rebinding). Numeric addresses always work.
 
         With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
         With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
-        A process that may take over gives ``standby`` and ``certificates`` instead of ``node``: it has
-        metrics, and says at ``/`` what it waits for. If ``conditions`` is given, ``/readyz`` uses it instead
-        of the checks of the node or the standby."""
+        A standby process passes ``standby`` and ``certificates`` instead of ``node``. The port then serves
+        metrics, and a page at ``/`` that says what the process is waiting for. If ``conditions`` is given,
+        ``/readyz`` uses it instead of the checks of the node or the standby."""
         self._standby: Final = standby
         self._certificates: Final = certificates or CertificateState()
         self._conditions: Final = conditions
@@ -131,14 +132,16 @@ class HttpPort:
             try:
                 await trio.sleep_forever()
             finally:
-                # hypercorn shields what it sends from being cancelled, but not from a closed connection.
+                # hypercorn shields its sends from cancellation. Closing the sockets is the only way to stop
+                # them.
                 for stream in self._open_streams:
                     stream.socket.close()
 
     @trio.lowlevel.enable_ki_protection
     async def _serve(self, accepted: trio.SocketStream) -> None:
         context = WorkerContext(None)
-        # hypercorn would keep a connection that the client has closed until it has been idle for long enough.
+        # Tell hypercorn when the client has closed the connection. Otherwise it would keep the connection
+        # until the idle timeout.
         stream = LimitedStream(accepted, context.terminated.set)
         try:
             visit = self._door.enter(Caller(host_of(accepted)), lambda denial: stream.abort())
@@ -170,8 +173,8 @@ class HttpPort:
             stream.socket.close()
 
     async def _try_handshake(self, visit: Visit, tls_stream: Any) -> bool:
-        """Performs the TLS handshake and returns whether it succeeded. Records a refused certificate, which
-        hypercorn would not do."""
+        """Performs the TLS handshake and returns whether it succeeded. If the client's certificate is
+        refused, this records the refusal; hypercorn's own handshake would not."""
         try:
             with trio.fail_after(REQUEST_S):
                 await tls_stream.do_handshake()
@@ -286,7 +289,8 @@ class LimitedStream:
         """How many requests are in progress."""
 
     async def receive_some(self, bytes_max: int | None = None) -> bytes:
-        """Returns no bytes at the end of the connection, or if the client has taken too long."""
+        """Receives data from the client. Returns empty bytes at the end of the connection, or if the client
+        has taken too long."""
         with (
             trio.CancelScope(deadline=self._deadline_s) as self._receive_scope,
             suppress(trio.BrokenResourceError),
@@ -316,7 +320,8 @@ class LimitedStream:
             self.abort()
 
     async def send_all(self, data: bytes) -> None:
-        """Raises ``trio.BrokenResourceError`` if the client does not read."""
+        """Sends ``data``. Raises ``trio.BrokenResourceError`` if the client does not read it within
+        ``SEND_S``."""
         with trio.move_on_after(SEND_S) as limit:
             await self._stream.send_all(data)
         if limit.cancelled_caught:

@@ -15,11 +15,11 @@ from quorate.router.wire.answers import GroupReport
 POLL_S: Final = 0.05
 """Interval between checks for the new leader."""
 ATTEMPT_S: Final = 1.5
-"""A transfer that has not succeeded in this time has failed, because a leader abandons it after an election
-timeout."""
+"""The seconds to wait for one leadership transfer. After that time the transfer has failed, because a leader
+abandons a transfer after an election timeout."""
 ATTEMPTS_MAX: Final = 3
-"""The most transfer requests for one move. The group takes no writes during an attempt, so the attempts must
-be limited."""
+"""The maximum number of transfer requests for one move of a leadership. It is low because the group accepts
+no writes during an attempt."""
 
 
 async def move_leadership(
@@ -28,8 +28,9 @@ async def move_leadership(
     """Transfers the group's leadership to ``node``, and waits until that node is seen to lead. Returns False
     if it was the leader already. ``send_request`` sends the request, as ``client.admin`` does.
 
-    A request only starts a transfer. The node may miss its turn or lose the election, and the balancer may
-    move the leadership on between two checks. So the request is repeated if the node is not seen to lead."""
+    A request only starts a transfer. The node may fail to start an election in time, or may lose it. The
+    balancer may also move the leadership again between two checks. So the request is repeated if the node is
+    not seen to lead."""
     if not await send_request("group-transfer", group, node):
         return False
     for _ in range(ATTEMPTS_MAX - 1):

@@ -74,7 +74,8 @@ class DatabaseStatus(Protocol):
         discrepancy."""
 
     def refresh_reports(self) -> None:
-        """Requests that the reports of all processes be read again before the next sync ends."""
+        """Asks the process to reread the status reports of all processes from the database, before its next
+        sync ends."""
 
     def describe(self) -> Database:
         """The database and all processes as plain values, for the status."""
@@ -114,17 +115,17 @@ class MeasuredNode(NamedTuple):
     peers: Mux
     cluster: ClusterAccess
     audit: AuditFile | None
-    """None: the node keeps no audit log."""
+    """The audit log; None if the node keeps none."""
     certificates: CertificateState
     etcd: dict[str, Callable[[], ApiCounts]]
     """The listeners for the etcd API, by address. They are added as soon as they exist."""
     etcd_alarms: dict[str, Callable[[], list[str]]]
-    """By the address of each etcd API listener: returns the names of the alarms that are raised in its key
-    space."""
+    """For the address of each etcd API listener: a function that returns the names of the alarms raised in
+    that listener's key space."""
     grpc: Callable[[], ApiCounts] | None
-    """None: the node does not serve the gRPC API."""
+    """A function that returns the gRPC API's counters; None if the node does not serve that API."""
     database: DatabaseStatus | None = None
-    """None: the node keeps its data on its disk."""
+    """The status of the database process; None if the node keeps its data on its own disk."""
     siblings: frozenset[str] = frozenset()
     """The names of the other nodes that run on the same host."""
     was_ready: Callable[[], bool] = bool

@@ -4,7 +4,8 @@ To add one, declare a :class:`Family` beside related ones and run ``make generat
 ``docs/reference/metrics.generated.md``.
 
 The node counts in plain integers (``shards/replica/telemetry/counts.py``). The client library's objects are
-made only when a client asks for the metrics, a family at a time, so that no pause is long.
+made only when a client asks for the metrics, one family at a time, so that the node is never blocked for
+long.
 """
 
 from __future__ import annotations
@@ -53,7 +54,8 @@ T = TypeVar("T")
 Sample = tuple[tuple[str, ...], float | DurationHistogram]
 """A sample's label values and its value."""
 Reading = Iterable[Sample] | float | DurationHistogram | None
-"""The samples of a metric with labels, the value of one without, or None if it has no sample now."""
+"""The result of reading a metric. It is a list of samples if the metric has labels, and a single value if it
+has none. None means that there is no sample now."""
 OUTCOMES: Final[Mapping[int, str]] = {
     code: name.lower() for name, code in vars(Code).items() if type(code) is int
 }
@@ -73,7 +75,8 @@ class GroupTotals:
     def __init__(self, node: NodeId, groups: Mapping[GroupId, GroupDriver]) -> None:
         self.roles: Final[dict[str, int]] = dict.fromkeys(ROLES.values(), 0)
         self.lag: Final[dict[int, int]] = {}
-        """By node: the largest number of log entries that it is behind in any group that this node leads."""
+        """For each peer: by how many log entries it lags, as the maximum over the groups that this node
+        leads."""
         self.failed_calls: Final[Counter[str]] = Counter()
         """The number of failed calls, by the class of the state machine."""
         self.leaderless = self.log_entries = self.apply_lag = 0
@@ -104,7 +107,7 @@ class GroupTotals:
 
 
 class Measurement:
-    """One reading of the metrics."""
+    """The state of the node at one scrape, from which all metrics are read."""
 
     def __init__(self, node: MeasuredNode, health: Sequence[Reason], survey: Survey) -> None:
         self.health: Final = health
@@ -130,7 +133,7 @@ class Family(Generic[T]):
     """A metric, and the function that reads it. The name determines the type: a counter's name ends in
     ``_total``, and a histogram's in ``_duration_seconds``. All others are gauges.
 
-    Every scrape includes the ``help`` text. The ``notes`` are Markdown that only the manual adds to it.
+    Every scrape includes the ``help`` text. The ``notes`` are extra Markdown that appears only in the manual.
     """
 
     def __init__(
@@ -262,7 +265,8 @@ def _list_tasks(measurement: Measurement) -> Iterator[Sample]:
 
 
 def _make_queue_reader(field: str) -> Callable[[Measurement], Reading]:
-    """Returns a reader of one statistic, with a sample for each work queue that has a value for it."""
+    """Returns a function that reads the statistic ``field``. The function gives one sample for each work
+    queue that has a value for that statistic."""
     return lambda measurement: [
         (_queue_label_values(queue), queue[field])
         for queue in _list_queue_stats(measurement)
@@ -277,8 +281,8 @@ def _list_consumer_lags(measurement: Measurement) -> Iterator[Sample]:
 
 
 def _make_grpc_reader(read: Callable[[ApiCounts], int]) -> Callable[[Measurement], Reading]:
-    """Returns a reader of one count of the gRPC API. It gives no sample if the node does not serve that
-    API."""
+    """Returns a function that reads one counter of the gRPC API. The function gives no sample if the node
+    does not serve that API."""
     return lambda measurement: None if measurement.node.grpc is None else read(measurement.node.grpc())
 
 
@@ -888,14 +892,14 @@ DATABASE_FAMILIES: Final[tuple[Family[DatabaseMeasurement], ...]] = (
         notes="Alert above 0.",
     ),
 )
-"""The metrics that only processes with ``--database`` have, in every role."""
+"""The additional metrics of a process that runs with ``--database``, whether it is active or a standby."""
 
 
 def encode_metrics(
     node: MeasuredNode, health: Sequence[Reason] = (), survey: Survey | None = None
 ) -> Iterator[bytes]:
     """Yields the metrics in the Prometheus text format, in small parts, so that the caller can do other work
-    in between. ``health``: the reasons for the cluster's health verdict."""
+    in between. ``health`` has the findings of the cluster's health check."""
     measurement = Measurement(node, health, survey or Survey())
     for family in FAMILIES:
         yield from _encode_in_parts(family, family.read(measurement))

@@ -26,21 +26,22 @@ from quorate.router.wire.answers import (
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 
 CONTENDED_GROUPS_MAX: Final = 32
-"""How many groups are asked for their waiting sessions. The groups with the most waiting calls are chosen."""
+"""The maximum number of groups that one poll asks for their waiting sessions. The groups with the most
+waiting calls are chosen."""
 
 
 class PollResult(NamedTuple):
     """The answers to one poll of the cluster."""
 
     answers: Mapping[int, NodeObservation]
-    """By node id: the answer of each node that gave one."""
+    """The answer of each node that answered, by node id."""
     cluster: Cluster | None = None
     """The answer of the leader of group 0; None if it did not answer."""
     contended: Sequence[ClaimedPartition] = ()
     """The partitions for which sessions wait, sorted by the number of claims, highest first."""
     replicas: Mapping[int, Sequence[int]] = MappingProxyType({})
-    """By group: the nodes that should have a replica, according to the shard map. This includes groups none
-    of whose nodes answered."""
+    """For each group: the nodes that should have a replica, according to the shard map. A group is listed
+    even if none of its nodes answered."""
 
 
 class Observer:
@@ -88,9 +89,9 @@ class Observer:
             for group, group_info in groups.items():
                 replicas[int(group)] = [int(node) for _, node in group_info.replicas]
 
-        # The nodes' answers name the groups with waiting calls, which a second step then asks. The groups
-        # from the previous poll are asked in the first step already: a silent node uses up the whole timeout,
-        # and the second step would never begin.
+        # A poll has two steps. The nodes' answers name the groups with waiting calls, and the second step
+        # asks these groups. But a silent node uses up the whole timeout, so the second step may never begin.
+        # The first step therefore already asks the groups that the previous poll found.
         previous_groups = self._waiting_groups
         with trio.move_on_after(timeout_s):
             async with trio.open_nursery() as nursery:
@@ -114,8 +115,8 @@ class Observer:
         return PollResult(answers, cluster[0] if cluster else None, contended, replicas)
 
     async def _ask_waiting(self, client: Client, group: int) -> None:
-        """Asks a group's leader which sessions hold and wait for its primitives. The previous answer stays
-        until a new one arrives."""
+        """Asks a group's leader which sessions hold its primitives, and which wait for them. If the request
+        fails, the previous answer is kept."""
         if not self._may_ask_waiting:
             return
         try:
@@ -159,8 +160,9 @@ async def add_names(client: Client, rows: Sequence[PrimitiveRow]) -> None:
 async def list_claims(
     ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: PrimitiveDescription, partitions_max: int
 ) -> list[Claim]:
-    """Returns the claims of the sessions that hold or wait for a primitive, such as a lock: by partition,
-    holders first. ``ask`` sends admin requests, like a client's ``admin`` method."""
+    """Returns the claims on a primitive such as a lock. Each claim is a session that holds the primitive or
+    waits for it. The claims are sorted by partition, with holders first. ``ask`` sends admin requests, like a
+    client's ``admin`` method."""
     claims_by_partition: list[tuple[int, list[Claim]]] = []
 
     async def ask_partition(index: int, slot: int, group: int) -> None:

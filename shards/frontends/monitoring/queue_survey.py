@@ -18,7 +18,8 @@ from quorate.shards.engine.engine import Engine
 T = TypeVar("T")
 
 MEASURED_MAX: Final = 500
-"""A node's metrics cover this many work queues, as many queues, and as many consumers."""
+"""The maximum number of work queues in a node's metrics. The same limit applies separately to plain queues
+and to consumers."""
 SURVEY_S: Final = 4.0
 """The timeout of one survey. It fits into the ten seconds that Prometheus allows for a scrape."""
 CPU_SHARE: Final = 0.1
@@ -26,7 +27,8 @@ CPU_SHARE: Final = 0.1
 
 
 class Survey:
-    """The work queues, queues and consumers with the largest backlogs, at most ``most`` of each."""
+    """The statistics of the work queues, queues and consumers with the largest backlogs. The argument
+    ``most`` limits how many of each kind are kept."""
 
     def __init__(self, most: int = MEASURED_MAX) -> None:
         self._rows_max: Final = most
@@ -59,8 +61,9 @@ class Survey:
 
 
 def _rate_urgency(queue: WorkQueueStats) -> tuple[float, ...]:
-    """Returns the sort key for a work queue's urgency. Dead letters count as a wait of one hour, so that the
-    alerts on long waits and on dead letters both keep their queues in the metrics."""
+    """Returns the sort key for a work queue's urgency. A queue with dead letters ranks as if its oldest task
+    had waited for one hour. So the queues that trigger either alert, long waits or dead letters, stay in the
+    metrics."""
     waited_s = max(queue["oldest_s"] or 0, 3600 if queue["dead"] else 0)
     return waited_s, queue["ready"], queue["dead"], queue["assigned"] + queue["delayed"], queue["submitted"]
 
@@ -74,12 +77,12 @@ class NodeSurveys:
         self._last_survey = Survey()
         self._next_survey_s = 0.0
         self._empty_at: dict[GroupId, int] = {}
-        """By group without queues: its applied index at that time. The group is skipped until that index
-        changes."""
+        """For each group in which the last survey found no queues: the group's applied index during that
+        survey. The group is skipped until that index changes."""
 
     async def take(self) -> Survey:
-        """Runs a new survey and returns it, or returns the last one if surveys would take too much CPU time.
-        The node's other tasks run between the pages."""
+        """Returns a survey of this node's queues. It runs a new survey, unless that would take too much CPU
+        time; then it returns the previous survey. The node's other tasks run between the pages."""
         async with self._lock:
             if trio.current_time() >= self._next_survey_s:
                 began_s, cpu_s = trio.current_time(), time.thread_time()

@@ -1,4 +1,5 @@
-"""A node's report for a support bundle: settings, limits, disk and counts.
+"""Builds a node's diagnostic report, which operators collect for support requests. It has settings, limits,
+disk space and counters.
 
 Every field is listed explicitly, so that no key, value or secret can get into the report."""
 

@@ -11,12 +11,12 @@ from quorate.router.client.client import Client
 from quorate.router.wire.answers import Registration, SessionPage
 
 GROUPS_AT_ONCE: Final = 32
-"""How many groups are read concurrently. Each page costs round trips between nodes, which may be far
-apart."""
+"""The number of groups whose sessions are listed concurrently. Concurrency matters because each page of
+results costs round trips between nodes, which may be far apart."""
 
 
 class SessionRow(TypedDict):
-    """A session's registrations in all groups, added up."""
+    """The summary of one session, combined from its registrations in all groups."""
 
     id: str
     groups: list[int]
@@ -45,7 +45,8 @@ async def iter_registrations(
 
 
 def merge_registrations(registered: Iterable[Registration]) -> list[SessionRow]:
-    """Returns one row for each session, sorted by id, which sums up its registrations in all groups."""
+    """Merges the per-group registrations of each session into one row. Returns the rows, sorted by session
+    id."""
     sessions: dict[str, list[Registration]] = {}
     for registration in registered:
         sessions.setdefault(registration["id"], []).append(registration)
@@ -64,6 +65,6 @@ def merge_registrations(registered: Iterable[Registration]) -> list[SessionRow]:
 
 
 def _count_waiting_calls(registered: list[Registration]) -> int | None:
-    """Returns how many calls of a session are waiting, or None if a node of an older release does not report
-    that."""
+    """Returns how many calls of a session are waiting. Returns None if that is unknown, because a node of an
+    older release does not report it."""
     return sum(one["waiting"] for one in registered) if all("waiting" in one for one in registered) else None

@@ -1,4 +1,5 @@
-"""Which release each node runs, and which feature levels it supports, from the answers of several nodes."""
+"""Determines which release each node runs, and which feature levels it supports, from the answers of several
+nodes."""
 
 from __future__ import annotations
 
@@ -12,7 +13,8 @@ RELEASE_CHARS_MAX: Final = 40
 
 
 def sanitize_release(reported: object) -> str | None:
-    """The version that another process has reported, as one short line; None if it has reported none."""
+    """Returns the version that another process has reported, cut to one short printable line. Returns None if
+    the process reported no version."""
     if not isinstance(reported, str) or not reported:
         return None
     text = reported if len(reported) <= RELEASE_CHARS_MAX else reported[: RELEASE_CHARS_MAX - 1] + "…"
@@ -20,15 +22,15 @@ def sanitize_release(reported: object) -> str | None:
 
 
 def read_release(answer: Mapping[str, object]) -> str | None:
-    """Returns the sanitized release version in a node's answer or row, or None. It takes an untyped mapping,
-    because compiled code would fail on a wrong type in a TypedDict's key."""
+    """Returns the sanitized release version in a node's answer or row, or None. The parameter is not a
+    TypedDict, because compiled code would fail if another node sent a value of the wrong type."""
     return sanitize_release(answer.get("release"))
 
 
 def collect_feature_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
-    """By node: the highest feature level that its release supports; 0 if it answers but is too old to report
-    it, and None if no node knows. ``nodes``: the cluster's nodes, as one node sees them. ``statuses``: the
-    status of each node that answered."""
+    """Returns the highest feature level that each node's release supports, by node id. The level is 0 if the
+    node answers but is too old to report it, and None if no node knows it. ``nodes`` lists the cluster's
+    nodes, as one node sees them. ``statuses`` has the status of each node that answered."""
     reported_by_any: dict[int, int] = {}
     for status in statuses.values():
         for row in status["nodes"]:

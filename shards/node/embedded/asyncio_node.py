@@ -1,7 +1,7 @@
 """Runs a node for the ``async with`` block of an asyncio program. The node has a thread and an event loop of
 its own, and socket pairs connect the clients of the block to it.
 
-Nothing here starts a task, so a program that closes its event loop early leaves none behind.
+This module starts no asyncio task, so no task is left pending if the program closes its event loop early.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ _NEVER_S: Final = 10 * 365 * 86_400.0
 
 
 class AsyncioNode:
-    """An async context manager that runs a node in its own thread. Entering the block waits until the node
-    runs, and leaving it waits until the thread has ended. If the node fails, the task that entered the block
-    is cancelled and the node's error raised.
+    """An async context manager that runs a node in its own thread. On entry it waits until the node runs, and
+    on exit it waits until the thread has ended. If the node fails, the task that entered the block is
+    cancelled and the node's error is raised.
 
     One task may enter the block and another leave it, as in test frameworks.
     """
@@ -115,7 +115,8 @@ class AsyncioNode:
                 raise failure from None if isinstance(error, asyncio.CancelledError) else error
 
     async def _wait_ended(self) -> None:
-        """Waits until the node has ended. If the task is cancelled meanwhile, raises that afterwards."""
+        """Waits until the node has ended. A cancellation does not interrupt the wait, but is raised
+        afterwards."""
         cancelled: asyncio.CancelledError | None = None
         with anyio.CancelScope(shield=True):
             while not self._ended.is_set():
@@ -141,8 +142,9 @@ class AsyncioNode:
 
 
 class _Stopper:
-    """Stops a node when the event loop of its block is closed. Only a timer of the loop refers to this
-    object, and a loop that is closed drops its timers."""
+    """Stops a node when the asyncio event loop that uses the node is closed. The only reference to this
+    object is in a timer of that loop. A closed loop drops its timers, so this object is then deleted, which
+    stops the node."""
 
     def __init__(self, thread: NodeThread) -> None:
         self._thread: Final = thread
@@ -153,6 +155,7 @@ class _Stopper:
 
     def __del__(self) -> None:
         self._thread.stop()
-        # Python may collect an abandoned loop in any thread, even in one that the node waits for.
+        # Join only in the owner's thread. Python may collect an abandoned loop in any thread, even in a
+        # thread that the node is waiting for.
         if threading.get_ident() == self._owner:
             self._thread.join()

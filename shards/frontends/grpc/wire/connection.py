@@ -1,15 +1,15 @@
 """The server's end of an HTTP/2 connection (RFC 9113) that carries gRPC.
 
-It does no input or output: what arrives goes in, calls come out as events, and :meth:`Http2Connection.take`
-returns what to send. Everything that a client can make it keep has a limit:
+The connection does no I/O. :meth:`Http2Connection.receive` turns received bytes into events, and
+:meth:`Http2Connection.take` returns the bytes to send. Every resource that a client can use has a limit:
 
 - messages of up to ``MESSAGE_BYTES_MAX``. Messages larger than a stream's window take turns, with
   ``LARGE_BYTES_MAX`` in total at a time. All unanswered messages together may have ``HELD_BYTES_MAX``;
 - compressed messages count with their inflated size, and inflating stops at the limit;
 - overhead frames, which cause work without making a request (such as cancellations), are rate-limited.
 
-Answers are never refused for their size. The owner bounds them: it begins few calls with large answers at a
-time, and lets streams wait for the client.
+Answers are never refused for their size. The connection's owner (a ``Link``) limits their memory instead: it
+runs only a few calls with large answers at a time, and makes streams wait for the client.
 """
 
 from __future__ import annotations
@@ -92,28 +92,31 @@ BLOCK_BYTES_MAX: Final = 32 * 1024
 STREAMS_MAX: Final = 10_000
 """The default limit on the number of calls that a client may have in progress."""
 STREAM_WINDOW_BYTES: Final = 65535
-"""Bytes that a client may send for a call before the service has taken any of it: the protocol's default."""
+"""The initial receive window of a stream, which is the protocol's default. A client may send this many bytes
+for a call before the service has consumed any of them."""
 WINDOW_BYTES: Final = 1 << 20
 """The connection's receive window: the bytes that may be in flight to this server, over all calls."""
 WINDOW_BYTES_MAX: Final = (1 << 31) - 1
 LARGE_BYTES_MAX: Final = 32 << 20
-"""The total window that a client is granted for messages larger than a stream's window. Beyond it, further
-large messages wait."""
+"""The limit on the total extra window that a client is granted for large messages, which exceed a stream's
+normal window. At this limit, further large messages wait."""
 HELD_BYTES_MAX: Final = 128 << 20
-"""If the received messages of all calls in progress exceed this size, further messages are refused, unless
-they are small or were already granted window."""
+"""The limit on the buffered request bytes of all calls in progress. Above it, further messages are refused.
+Small messages are exempt, and so are large messages that were already granted window."""
 SMALL_BYTES: Final = 4096
 """Messages up to this size are accepted no matter how much the connection already buffers."""
 INFLATED_MESSAGES: Final = HELD_BYTES_MAX // MESSAGE_BYTES_MAX
-"""One call of :meth:`Http2Connection.receive` inflates at most this many times the maximum message size. The
-limit on held bytes does not ensure that: a call that is cancelled at once holds nothing."""
+"""Limits the decompression work of one call of :meth:`Http2Connection.receive`, as a multiple of the maximum
+message size. ``HELD_BYTES_MAX`` alone would not limit this work, because a call that is cancelled at once
+frees its buffer."""
 UNSENT_BYTES_MAX: Final = 16 << 20
 """If more than this many bytes are waiting to be sent, the answers of reads are dropped, and the reads are
 repeated later."""
 CONGESTED_BYTES: Final = 128 << 20
 CONGESTED_CALLS: Final = 64
-"""A connection is congested, and its streams should stop sending, when it exceeds both ``CONGESTED_BYTES``
-unsent bytes and ``CONGESTED_CALLS`` calls with unsent data. So a few calls alone never cause congestion."""
+"""A connection is congested if it has more than ``CONGESTED_BYTES`` unsent bytes, and more than
+``CONGESTED_CALLS`` calls with unsent data. Its streams should then stop sending. A few calls alone never
+cause congestion."""
 TOO_MANY_REQUESTS: Final = "too many requests"
 READY_BYTES: Final = 256 * 1024
 """The approximate maximum number of bytes that one :meth:`Http2Connection.take` returns."""
@@ -221,8 +224,8 @@ class Call:
         self.path: Final = request.path
         """The method that is called."""
         self.is_over = False
-        """Whether the call has been answered in full, or cancelled by the client. Nothing more is sent for it
-        then."""
+        """Whether the call has been answered in full, or cancelled by the client. After that, nothing more is
+        sent for it."""
         # State of the incoming direction.
         self.has_ended = False
         """Whether the client has finished sending its request."""
@@ -251,15 +254,16 @@ class Call:
         """The number of bytes of ``unsent[0]`` that have already been sent."""
         self.unsent_bytes = 0
         self.status = -1
-        """The gRPC status to end the call with once all its data is sent; -1 while the method may still send
-        more."""
+        """The gRPC status with which the call will end once all its data is sent. It is -1 while the method
+        may still send more."""
         self.failure = ""
         self.trailers: list[Field] | None = None
         # Attributes that the connection's owner sets.
         self.is_answered = False
         """Whether a method has started to handle the call."""
         self.take: Callable[[bytes | None, bool], object] | None = None
-        """The callback that receives the call's further messages, each with whether it is the last."""
+        """The callback for the call's later messages. Its arguments are the message, and whether that is the
+        last message."""
         self.cancel: Callable[[], object] | None = None
         """The callback that stops the call's work if the client cancels the call."""
         self.leave: Callable[[], object] | None = None
@@ -274,9 +278,9 @@ class Call:
 
 
 Event = tuple[Call, "bytes | None", bool]
-"""A tuple of a call, its next message or None, and whether the client has finished sending. None with False
-means that the call was cancelled or has failed. The messages of a non-gRPC request are the pieces of its
-body."""
+"""An event from the parser: (call, next message or None, whether the client has finished sending). The event
+(call, None, False) means that the call was cancelled or has failed. For a non-gRPC request, the messages are
+the pieces of its body."""
 
 
 class Http2Connection:
@@ -350,16 +354,17 @@ class Http2Connection:
         self._large_bytes = 0
         """The total window granted for messages that are larger than a stream's window."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
-        """The calls with a large message that are waiting for window until fewer large messages are in
-        progress."""
+        """The calls whose large message has not been granted window yet. They wait until fewer large messages
+        are in progress."""
         self.inflated_bytes_max = MESSAGE_BYTES_MAX
-        """The maximum size to which a compressed message is inflated. The owner may lower it for an
-        unauthenticated client. A call that needs more then waits, and its ``held`` exceeds this bound. The
-        owner fails that call, or restores the bound and calls :meth:`resume`: the first call of a valid user
-        arrives before anything is checked."""
+        """The maximum size to which a compressed message is inflated. The connection's owner may lower it for
+        an unauthenticated client. A call with a larger message is then paused, and its ``held`` is set above
+        this limit. The owner either fails that call, or restores the limit and calls :meth:`resume`. The call
+        is not failed at once, because even a valid user's first call arrives before the user is
+        authenticated."""
         self._deferred: Final[dict[Call, int]] = {}
-        """The calls that are waiting for ``inflated_bytes_max`` to be restored, each with the bytes that were
-        added to its ``held``."""
+        """The calls that are paused until the lowered limit ``inflated_bytes_max`` is restored. Each value is
+        the number of bytes that were provisionally added to the call's ``held``."""
         self._inflated = 0
         """The number of bytes that the current call of :meth:`receive` has inflated."""
         self._now = 0.0
@@ -416,8 +421,8 @@ class Http2Connection:
 
     @property
     def congested_bytes(self) -> int:
-        """The number of unsent bytes if the connection is congested, that is, if many calls together have too
-        much unsent data; otherwise 0."""
+        """The number of unsent bytes if the connection is congested, and otherwise 0. It is congested if many
+        calls together have too much unsent data."""
         if self._unsent_bytes > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
             return self._unsent_bytes
         return 0
@@ -472,8 +477,8 @@ class Http2Connection:
         return events
 
     def resume(self) -> list[Event]:
-        """Continues the calls that wait for ``inflated_bytes_max``, if it is restored. Raises
-        :class:`Broken`."""
+        """Continues the calls that were paused because ``inflated_bytes_max`` was lowered. Does nothing
+        unless that limit has been restored. Raises :class:`Broken`."""
         events: list[Event] = []
         if self._deferred and self.inflated_bytes_max >= MESSAGE_BYTES_MAX:
             self._inflated = 0
@@ -490,7 +495,7 @@ class Http2Connection:
 
     def _fail_connection(self, code: int, text: str) -> Broken:
         """Queues a GOAWAY that tells the client why the connection ends, and returns the exception to raise.
-        No data is sent after it."""
+        No DATA frames are sent after the GOAWAY."""
         self._waiting.clear()
         self._stuck.clear()
         last = self._last_stream if self._goaway_stream < 0 else self._goaway_stream
@@ -687,7 +692,8 @@ class Http2Connection:
         :class:`Broken` if the connection cannot continue."""
         try:
             return self._decoder.decode(block)
-        except TooManyHeaders as many:  # mypyc gives a name one type.
+        # Not named ``error``, because mypyc allows only one type per variable.
+        except TooManyHeaders as many:
             raise Malformed(str(many)) from None
         except BadHeaders as error:
             raise self._fail_connection(COMPRESSION_ERROR, str(error)) from None
@@ -738,8 +744,8 @@ class Http2Connection:
         if call is None:
             if not stream & 1 or stream > self._last_stream:
                 raise self._fail_connection(PROTOCOL_ERROR, "data has no call")
-            # The call has ended before the client had sent all. RFC 9113, 5.1, says to discard the rest:
-            # nginx takes a second reset for the failure of a call that has succeeded.
+            # The call ended before the client had sent all its data. Discard the rest without another reset,
+            # as RFC 9113, 5.1, says. nginx would treat a second reset as a failure of the successful call.
             self._charge_overhead(1)
             return
         call.credit -= size
@@ -753,7 +759,7 @@ class Http2Connection:
         if not (size or call.has_ended):
             self._charge_overhead(1)
         if call.status >= 0:
-            return  # The call has failed, and only stays to send its last messages.
+            return  # The call has failed, and is kept only to send its last messages.
         call.held += size
         self._held_bytes += size
         if self._held_bytes > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
@@ -903,8 +909,8 @@ class Http2Connection:
             self._widen_for_body(call)
 
     def _widen_for_body(self, call: Call) -> None:
-        """Grants more window to a non-gRPC request, since the service may need more than one window of its
-        body at once."""
+        """Grants more flow-control window to a non-gRPC request. The service may need to buffer more than one
+        window of the body before it can consume any."""
         if call.has_ended or call.credit >= STREAM_WINDOW_BYTES // 4 or call.held > BODY_BYTES_MAX:
             call.missing = 0
             return
@@ -913,7 +919,8 @@ class Http2Connection:
         self._widen(call, wanted if announced < 0 else min(wanted, announced - call.received))
 
     def _widen(self, call: Call, missing: int) -> None:
-        """Lets the client send the rest of a message, even if it is larger than the window."""
+        """Grants the client enough flow-control window for the ``missing`` bytes of a message, even if the
+        message is larger than the normal window."""
         call.missing = missing
         if missing <= call.credit or call.has_ended:
             return
@@ -1155,6 +1162,6 @@ class Http2Connection:
             self._put(encode_frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
         if not call.has_ended:
             self._reset(stream, NO_ERROR)  # The client need not send the rest.
-            # The client's last frame may still be in flight. That is not abuse, however many calls end like
-            # this, so allow one more overhead frame.
+            # The client's last frame for this stream may still be in flight, and would count as an overhead
+            # frame. That is not abuse, so raise the overhead budget by one.
             self._overhead_budget = min(self._overhead_budget + 1, OVERHEAD_FRAMES_MAX)

@@ -93,7 +93,8 @@ STATIC: Final[list[Field]] = [_parse_field(text) for text in ("", *_STATIC_TEXTS
 
 
 class BadHeaders(Exception):
-    """A header block cannot be decoded, so no later one of the connection can be either."""
+    """Raised when a header block cannot be decoded. The HPACK state is then lost, so the connection's later
+    blocks cannot be decoded either."""
 
 
 class TooManyHeaders(BadHeaders):
@@ -135,8 +136,8 @@ _CODE_BITS_MAX: Final = 30
 
 
 def _build_code_ranges() -> list[tuple[int, int, int, bytes]]:
-    """Returns, for each Huffman code length, the tuple (end of its range of codes, length, first code,
-    symbols). Ends and codes are left-aligned in 30 bits."""
+    """Returns one tuple for each Huffman code length: (end of the range of codes, length, first code,
+    symbols). The end and the first code are left-aligned in 30 bits."""
     ranges, code = [], 0
     for length, symbols in _SYMBOLS.items():
         shift = _CODE_BITS_MAX - length
@@ -148,8 +149,8 @@ def _build_code_ranges() -> list[tuple[int, int, int, bytes]]:
 
 _RANGES: Final[list[tuple[int, int, int, bytes]]] = _build_code_ranges()
 _CODES_END: Final[int] = _RANGES[-1][0]
-"""The end of the range of valid codes. Only the end-of-string code, which is 30 one bits, reaches it; that
-code must not occur in a string."""
+"""The end of the range of valid Huffman codes. Only the end-of-string code (30 one bits) lies beyond the
+range, and that code must not occur in a string."""
 
 
 def decode_huffman(data: bytes) -> bytes:
@@ -264,8 +265,8 @@ class Decoder:
 
 
 def _read_integer(block: bytes, offset: int, mask: int) -> tuple[int, int]:
-    """Reads an HPACK integer that starts in the ``mask`` bits of the byte at ``offset``. Returns it and the
-    offset just after it."""
+    """Reads an HPACK integer that starts in the ``mask`` bits of the byte at ``offset``. Returns the integer,
+    and the offset of the next byte."""
     if offset >= len(block):
         raise BadHeaders(_TRUNCATED_TEXT)
     number = block[offset] & mask
@@ -308,8 +309,8 @@ def encode_literal(name: bytes, value: bytes, first_byte: int = 0) -> bytes:
 
 
 def reply_fields(status: int, kind: bytes) -> list[Field]:
-    """Returns the headers of a non-gRPC response, in any HTTP version, except its status and content
-    length."""
+    """Returns the headers of a non-gRPC response, for any HTTP version. The status and the content length are
+    not included."""
     fields: list[Field] = [(b"content-type", kind)]
     if status == 401:  # RFC 6750, 3
         fields.append((b"www-authenticate", b"Bearer"))
@@ -356,8 +357,8 @@ class Encoder:
         self._prefix = b""
         """The bytes with which the next block has to begin."""
         self.is_ready = False
-        """Whether both usual fields are in the client's table, so that the precomputed :data:`BEGIN` and
-        :data:`SUCCESS` can be sent."""
+        """Whether ``content-type`` and ``grpc-status`` are both in the client's dynamic table. The
+        precomputed :data:`BEGIN` and :data:`SUCCESS` can then be sent."""
 
     def limit_table(self, size: int) -> None:
         """Applies the client's limit on the size of its dynamic table. A table smaller than the default is
@@ -379,7 +380,8 @@ class Encoder:
 
     def end(self, code: int, text: str) -> bytes:
         """Encodes the trailers with the call's status. They always follow a block from :meth:`begin`."""
-        prefix, self._prefix = self._prefix, b""  # The table may have shrunk since that block.
+        # The client may have shrunk the table since the headers were sent.
+        prefix, self._prefix = self._prefix, b""
         if code:
             message = encode_literal(b"grpc-message", encode_text(text[:TEXT_MAX])) if text else b""
             return prefix + encode_literal(b"grpc-status", str(code).encode()) + message
@@ -409,8 +411,8 @@ SUCCESS: Final = _NEWEST_ENTRY
 
 
 def encode_text(text: str) -> bytes:
-    """Percent-encodes a status message for ``grpc-message``: every byte that is not printable ASCII, and
-    ``%`` itself."""
+    """Percent-encodes a status message for ``grpc-message``. It escapes ``%``, and every byte that is not
+    printable ASCII."""
     if text.isascii() and text.isprintable() and "%" not in text:
         return text.encode()
     return b"".join(

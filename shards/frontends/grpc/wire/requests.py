@@ -75,8 +75,8 @@ class Request:
 
 
 def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
-    """Returns a call's token, and whether the call requires a leader, from the headers whose names start with
-    ``prefix`` and from ``authorization``."""
+    """Returns a call's token, and whether the call requires a leader. It reads the ``authorization`` header,
+    and the headers whose names start with ``prefix``."""
     token = authorization = b""
     needs_leader = False
     for name, value in headers:

@@ -1,4 +1,4 @@
-"""Finds suspected deadlocks: cycles of sessions that have waited for each other for long."""
+"""Finds suspected deadlocks: cycles of sessions that have waited for each other for a long time."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ long as there is a leader."""
 
 
 class LastingClaimFilter:
-    """Picks out the claims (holds and waits on primitives) that have been unchanged for
-    :data:`DEADLOCK_AFTER_S` from those that come and go."""
+    """Filters out short-lived claims. A claim is a session's hold on a primitive, or its wait for a
+    primitive. Only claims that have been unchanged for :data:`DEADLOCK_AFTER_S` pass the filter."""
 
     def __init__(self) -> None:
         self._since: dict[tuple[object, ...], float] = {}

@@ -30,8 +30,8 @@ from quorate.shards.frontends.monitoring.observer import Observer
 
 INTERVAL_S: Final = 1.0
 GROUPS_PER_INTERVAL: Final = 1000
-"""The polling interval grows by ``INTERVAL_S`` for each this many groups, since every poll takes CPU time
-from the nodes' own work."""
+"""For every this many groups, the polling interval grows by ``INTERVAL_S``. Polls of large clusters are less
+frequent because each poll takes CPU time from the nodes' own work."""
 ANSWER_TIMEOUT_S: Final = 0.8
 """The seconds that a poll waits for the nodes' answers, with the default timing."""
 ANSWER_S_MAX: Final = 4.0
@@ -41,8 +41,8 @@ FRESH_S: Final = 5.0
 
 
 class Viewer:
-    """One open dashboard page. It gets the changes from each poll, or the complete state if it has missed an
-    update."""
+    """One open dashboard page. After each poll it gets only the changes. If it has missed an update, it gets
+    the complete state instead."""
 
     def __init__(self) -> None:
         self._pending: Sections | None = None
@@ -65,11 +65,12 @@ class Viewer:
 
 
 class ClusterPoller:
-    """Polls all nodes for the dashboard. It asks them through the node that it runs on, so it needs no
+    """Polls all nodes for the dashboard. The poller sends its requests through the local node, so it needs no
     network connection of its own."""
 
     def __init__(self, node: MeasuredNode, address: str, connect: Callable[[Caller], ByteLink]) -> None:
-        """``connect`` opens a connection to the node at ``address`` inside this process, for a caller."""
+        """``connect`` opens an in-process connection to the local node for a given caller. ``address`` is
+        that node's address."""
         self._node: Final = node
         self._address: Final = address
         self._connect: Final = connect
@@ -120,8 +121,8 @@ class ClusterPoller:
             self._viewers.discard(viewer)
 
     async def health(self) -> Sequence[Reason]:
-        """Returns the health problems that ``quorate status`` would report. Returns none if the nodes cannot
-        be polled in time."""
+        """Returns the health problems that ``quorate status`` would report. The result is empty if the nodes
+        cannot be polled in time."""
         if trio.current_time() >= self._last_poll_s + FRESH_S:
             with trio.move_on_after(ANSWER_S_MAX + INTERVAL_S) as limit, self.open_viewer() as viewer:
                 await viewer.next()

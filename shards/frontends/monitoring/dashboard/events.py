@@ -10,8 +10,8 @@ from quorate.shards.replica.system.drains import MANUAL, SLOW
 
 FEED_MAX: Final = 300
 MERGE_WINDOW_S: Final = 3.0
-"""If several nodes report losing or connecting to the same peer within this many seconds, the feed shows one
-event."""
+"""Several nodes may report that they lost, or connected to, the same peer. The feed merges such reports into
+one event if they are at most this many seconds apart."""
 _CLUSTER_EVENT_KINDS: Final = frozenset(
     (
         "joined",

@@ -11,7 +11,8 @@ from quorate.shards.replica.telemetry.counts import BOUNDS_US
 
 SECONDS_KEPT: Final = 300
 DISPLAY_DELAY_S: Final = 3
-"""A second's statistics are shown only after this many seconds, by when all nodes have reported them."""
+"""The statistics for a second are shown with a delay of this many seconds, so that all nodes have time to
+report them."""
 _BUCKETS: Final = len(BOUNDS_US) + 1
 
 
@@ -69,8 +70,8 @@ class ClusterLoad:
 
 
 def quantile(buckets: Sequence[float], share: float) -> float | None:
-    """Returns the latency in milliseconds that the fraction ``share`` of the calls does not exceed,
-    interpolating within a histogram bucket. Returns None if there are no calls."""
+    """Returns the latency quantile ``share`` in milliseconds, for example the median for 0.5. It interpolates
+    within the histogram's ``buckets``. Returns None if there are no calls."""
     total = sum(buckets)
     if total < 0.5:
         return None

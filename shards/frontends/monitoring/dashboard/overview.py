@@ -7,9 +7,9 @@ group 0 knows the members. So ``Observer`` polls all of them, and :meth:`Overvie
 - ``incomplete``: the groups that might stop if a host stops now. It decides ``quorate status --replicas``.
 - ``health``: the problems that operators are shown, whose texts come from ``shards/engine/health/``.
 
-For example, n1 and n2 cannot reach each other, and n3 leads a group of all three. The leader sees two
-followers that are up to date. Yet if n3 stops, the others cannot elect a leader. Only the links that n1 and
-n2 report show this, so the group is incomplete.
+For example, n1 and n2 cannot reach each other, and n3 leads a group with replicas on all three. The leader
+sees two followers that are up to date. Yet if n3 stops, the others cannot elect a leader. Only the links that
+n1 and n2 report show this, so the group is incomplete.
 
 A node's failure to answer proves little. A node may be busy, behind a broken link, or too old to know the
 request. Advice to replace such a node would give up a healthy copy. So a connected node's last answer counts
@@ -84,7 +84,8 @@ class Overview:
         """The latest state of all sections."""
         self.health: Sequence[Reason] = ()
         self.awaited: Sequence[Reason] = ()
-        """The reasons to show when a command cannot finish: the conditions that it is waiting for."""
+        """The conditions that an unfinished operator command is waiting for. They are shown when such a
+        command cannot finish."""
         self.led: Mapping[int, bool] = {}
         """For every group of the cluster, whether any node knows of a leader for it."""
         self.incomplete: Sequence[int] = ()
@@ -208,8 +209,8 @@ class Overview:
 
 
 def _unused_level(levels: Mapping[int, int | None], level: int | None) -> int | None:
-    """Returns the highest feature level that all nodes support, if the cluster's ``level`` is lower;
-    otherwise None."""
+    """Returns the highest feature level that all nodes support, if that is above the cluster's current
+    ``level``. Otherwise returns None."""
     known = [one for one in levels.values() if one is not None]
     if level is None or not known or len(known) < len(levels) or min(known) <= level:
         return None
@@ -240,8 +241,8 @@ def _make_node_row(
     level: int | None,
     is_older: bool,
 ) -> NodeRow:
-    """Builds the dashboard's row for one node. ``peers`` has the name of each other node that has answered,
-    and whether it is connected to this node."""
+    """Builds the dashboard's row for one node. ``peers`` has a pair for each other node that has answered:
+    that node's name, and whether it is connected to the row's node."""
     condition: NodeCondition = {} if answer is None else answer
     status = None if answer is None else answer["status"]
     return {

@@ -130,8 +130,8 @@ class Pages:
         if ask is None:
             return _NOT_FOUND_RESPONSE
         try:
-            # The query runs with the node's own rights, so check that the caller keeps its right until the
-            # answer.
+            # The query runs with the node's own rights. So check that the caller keeps its right to read
+            # until the answer is ready.
             with self._door.gate.while_permitted(caller, READING):
                 answer = await _answer(ask, dict(request.query_params))
             self._door.gate.require(caller, READING)
@@ -187,7 +187,8 @@ class _Stream(StreamingResponse):
 
 
 async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
-    """Runs a query once. If it asks several groups concurrently and fails, only the first error is raised."""
+    """Runs a query once. A query may ask several groups concurrently. If several of these requests fail, only
+    the first error is raised."""
     try:
         return await ask(arguments)
     except* (WrongQuestion, QuorateError) as errors:
@@ -198,8 +199,8 @@ async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
 
 
 async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
-    """Runs a query, and returns its result or error as a JSON response. Retries while the cluster refuses it
-    without effect, as a group does during a leader change."""
+    """Runs a query, and returns its result or error as a JSON response. Retries the query as long as the
+    cluster refuses it without running it. That happens during a leader change, for example."""
     with trio.move_on_after(QUERY_TIMEOUT_S) as limit:
         try:
             return _json_response(

@@ -31,9 +31,9 @@ class Refusal(NamedTuple):
 
 
 async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
-    """Authorizes a dashboard request, and returns its caller or a refusal. With access control on, the gate
-    decides. With it off, every program that reaches the port may read, and changes need a certificate or a
-    program on this host."""
+    """Authorizes a dashboard request, and returns its caller or a refusal. If access control is on, the gate
+    decides. If it is off, every program that reaches the port may read. To make changes, a program then needs
+    a certificate, or must run on this host."""
     visit: Visit = request.scope[VISIT_KEY]
     gate, header = door.gate, request.headers.get("authorization", "")
     token = token_from_header(header.encode("latin-1"))
@@ -72,8 +72,8 @@ def refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
 
 
 def _change_refusal_reason(request: Request, caller: Caller) -> str:
-    """Returns why the client may not make changes in a cluster without access control, or an empty string if
-    it may."""
+    """Checks whether a client may make changes in a cluster without access control. Returns the reason for a
+    refusal, or an empty string if the change is allowed."""
     if caller.user:
         return ""
     host = parse_ip_address(caller.address)

@@ -59,8 +59,8 @@ class Questions:
         self._ids: Final = ids
 
     async def primitives(self, arguments: Mapping[str, object]) -> object:
-        """Lists the first primitives in the argument ``namespace`` whose names begin with ``prefix`` and
-        whose type is ``type``."""
+        """Lists up to ``NAMES_MAX`` primitives. The request's arguments ``namespace``, ``prefix`` and
+        ``type`` select them by namespace, name prefix and type."""
         client = await self._client()
         rows = []
         try:
@@ -106,8 +106,8 @@ class Questions:
         }
 
     async def queues(self, arguments: Mapping[str, object]) -> object:
-        """Lists the most urgent work queues, queues and consumers whose namespace or name contains the
-        argument ``part``."""
+        """Lists the work queues, queues and consumers that most need attention. Only those whose namespace or
+        name contains the request's argument ``part`` are included."""
         client, part, survey = await self._client(), _text_argument(arguments, "part"), Survey(NAMES_MAX)
         groups = set((await client.shard_map()).owners)
         survey.unread_groups, limiter = len(groups), trio.CapacityLimiter(GROUPS_AT_ONCE)
@@ -186,8 +186,8 @@ class Questions:
         return await (await self._client()).admin("group", int(number))
 
     async def slots(self, arguments: Mapping[str, object]) -> list[list[int]]:
-        """Returns the slot map, run-length encoded: [number of consecutive slots, their group] for each
-        run."""
+        """Returns the slot map, run-length encoded. Each item is [number of consecutive slots, the group that
+        owns them]."""
         shard_map = await (await self._client()).shard_map()
         return [[sum(1 for _ in run), int(group)] for group, run in groupby(shard_map.owners)]
 
@@ -235,8 +235,8 @@ class Questions:
         }
 
     async def clients(self, arguments: Mapping[str, object]) -> dict[str, SessionClient]:
-        """Returns the self-reported identity of the client of each session in the comma-separated argument
-        ``ids``."""
+        """Returns the name, host and user of each session's client, as the client reported them. The
+        request's argument ``ids`` lists the sessions, separated by commas."""
         ids = [_session_argument({"id": one}) for one in _text_argument(arguments, "ids").split(",") if one]
         return await fetch_session_clients(await self._client(), self._ids, ids)
 
@@ -246,13 +246,14 @@ class Questions:
     # --- Changes: with the caller's own rights --------------------------------------------------------
 
     async def move_leader(self, client: Client, arguments: Mapping[str, object]) -> object:
-        """Moves the leadership of the argument ``group`` to ``node``, both given as numbers, and waits until
-        that node leads."""
+        """Moves a group's leadership to a node, and waits until that node leads. The request's arguments
+        ``group`` and ``node`` give their numbers."""
         group, node = _number_argument(arguments, "group"), _number_argument(arguments, "node")
         return {"moved": await move_leadership(client, client.admin, group, node)}
 
     async def move_slots(self, client: Client, arguments: Mapping[str, object]) -> object:
-        """Starts moving the slots from the argument ``first`` to ``last`` to the group ``group``."""
+        """Starts moving a range of slots to another group. The request's arguments ``first`` and ``last``
+        give the range, and ``group`` gives the target."""
         first, last = _number_argument(arguments, "first"), _number_argument(arguments, "last")
         if not first <= last < SLOTS:
             raise WrongQuestion(f"{first}-{last} are no slots: they go from 0 to {SLOTS - 1}")

@@ -1,5 +1,5 @@
-"""Session ids as the dashboard shows them: only a prefix, since a whole id lets any client use the
-session."""
+"""Shortens session ids for the dashboard. It shows only a prefix, because any client that knows a full id can
+use that session."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ class SessionIds:
                     yield {**registration, "id": self.shorten(registration["id"])}
 
     async def find_full_id(self, client: Client, short_id: str) -> str | None:
-        """Returns the full id for a shortened one, and searches the cluster if it is not remembered. Returns
-        None if there is no such session."""
+        """Returns the full session id for ``short_id``. If the id is not cached, it searches the cluster.
+        Returns None if there is no such session."""
         if short_id not in self._full_ids:
             async with aclosing(self.search(client, short_id)) as matches:
                 await anext(matches, None)
